@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 
+	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/metrics"
@@ -32,6 +33,9 @@ func (b *brokerServer) startMirrors() {
 		Brokers:     b.brokerPeers(),
 		CreateTopic: func(ctx context.Context, name string) error {
 			return b.creator.Create(ctx, channel.Caller{}, name)
+		},
+		AuditACLs: func(name string, changes []string) {
+			s.audit.RecordCall(&request.Context{Principal: "Mirror:" + name}, "mirror-acls", changes, nil)
 		},
 		Dial:   s.cfg.Dial,
 		Files:  files,

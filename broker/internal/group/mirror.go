@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -28,6 +29,10 @@ const offsetsPerWrite = 200
 // It skips the topics that are no longer mirrored. It does not change the offsets that local members are using, and
 // does not move back an offset that a local client has committed since the mirroring began.
 func (s *Service) ImportMirrored(ctx context.Context, saved Saved) error {
+	isTooLong := func(o SavedOffset) bool { return len(o.Metadata) > math.MaxInt16 }
+	if len(saved.Group) > math.MaxInt16 || slices.ContainsFunc(saved.Offsets, isTooLong) {
+		return kerr.OffsetMetadataTooLarge // The record could not be read again.
+	}
 	if saved.IsShare {
 		return s.importShareOffsets(ctx, saved)
 	}
@@ -167,8 +172,10 @@ func (s *Service) LimitMirrored(ctx context.Context, ends []SavedOffset) error {
 			errs = append(errs, s.rewriteOffsets(ctx, beyond, func(e *offsetEdit) bool {
 				return e.topic.State.IsReadOnly() && e.old.Offset > e.next.Offset
 			}))
-		} else if err := s.alterMirroredShareOffsets(ctx, g.Group, starts); !errors.Is(err, ErrUsedLocally) {
-			errs = append(errs, err) // A share group with members notices a truncation by itself.
+		} else if err := s.alterMirroredShareOffsets(ctx, g.Group, starts); errors.Is(err, ErrUsedLocally) {
+			errs = append(errs, errors.New("a share group must go back to an earlier offset; stop its members"))
+		} else {
+			errs = append(errs, err)
 		}
 	}
 	return errors.Join(errs...)

@@ -38,6 +38,9 @@ type MirroredTopic struct {
 	EmptyAtMs int64 `json:"emptyAtMs,omitempty"`
 	// OwnEpoch is the first leader epoch of all partitions in the state Stopped. Mirrored batches have lower epochs.
 	OwnEpoch kafka.LeaderEpoch `json:"ownEpoch,omitempty"`
+	// IsUntouched is true if the topic was writable before it was frozen, and has not been truncated since. Its open
+	// transactions are then local ones. If the failback is given up, OwnEpoch stays as it was, and may be 0.
+	IsUntouched bool `json:"untouched,omitempty"`
 }
 
 // CheckWritable returns POLICY_VIOLATION if the state is read-only.
@@ -245,6 +248,8 @@ type MirrorResult struct {
 	Offset kafka.Offset `json:"offset"`
 	// Errors holds the error of each topic that was not changed. The error of the whole change has the empty name.
 	Errors map[string]MirrorError `json:"errors,omitempty"`
+	// ACLChanges describes each ACL that was added or removed.
+	ACLChanges []string `json:"aclChanges,omitempty"`
 }
 
 // MirrorError is a Kafka error code and its optional message.

@@ -127,7 +127,7 @@ func (l leader) listOffsets(ctx context.Context, probes []*probe, timestamp int6
 	for _, t := range resp.(*kmsg.ListOffsetsResponse).Topics {
 		for _, got := range t.Partitions {
 			switch p := index[kafka.TopicPartition{Topic: t.Topic, Partition: got.Partition}]; {
-			case p == nil || got.ErrorCode == 0 && got.Offset < 0:
+			case p == nil || got.ErrorCode == 0 && (got.Offset < 0 || got.Offset > maxOffset):
 			case timestamp == replica.EarliestTimestamp:
 				p.sourceStart, p.err = kafka.Offset(got.Offset), sourceError(got.ErrorCode)
 			default:

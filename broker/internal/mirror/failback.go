@@ -11,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 )
@@ -145,7 +144,7 @@ func (s *Service) LocalCompare(ctx context.Context, args CompareArgs) (all []Com
 	if err != nil {
 		return nil, err
 	}
-	probes, known := map[*replica.Replica]*probe{}, partitions{}
+	halts, known := map[*probe]mirrortag.Halt{}, partitions{}
 	if m := s.mirror(args.Spec.Name); m != nil {
 		known = *m.partitions.Load()
 	}
@@ -154,23 +153,22 @@ func (s *Service) LocalCompare(ctx context.Context, args CompareArgs) (all []Com
 		if topic == nil || source.topics[name] == nil {
 			return nil, fmt.Errorf("the topic %s has just been deleted", name)
 		}
-		for r := range s.ledReplicas(topic) {
-			status := statusOf(r, image.MirroredTopic(name), nil)
+		for r, epoch := range s.ledReplicas(topic) {
+			status := statusOf(r, epoch, image.MirroredTopic(name), known[r])
 			if status.Unreplicated != "" {
 				return nil, fmt.Errorf("%v: %s", r.TopicPartition(), status.Unreplicated)
 			}
 			p := newProbe(r.Log(), route{}, kafka.Offset(status.End))
 			p.route, p.err = source.route(p.tp, id)
-			probes[r] = p
+			halts[p] = status.Halt
 		}
 	}
-	src.askLeaders(slices.Collect(maps.Values(probes)), func(l leader, probes []*probe) {
+	src.askLeaders(slices.Collect(maps.Keys(halts)), func(l leader, probes []*probe) {
 		l.compare(ctx, probes)
 		l.findAborted(ctx, probes)
 	})
-	for r, p := range probes {
-		state := image.MirroredTopic(p.tp.Topic)
-		c, err := p.comparison(state.State, statusOf(r, state, known[r]).Halt)
+	for p, halt := range halts {
+		c, err := p.comparison(image.MirroredTopic(p.tp.Topic).State, halt)
 		if err != nil {
 			return nil, fmt.Errorf("cannot compare %v: %w", p.tp, err)
 		}
@@ -196,8 +194,10 @@ func (p *probe) comparison(state mirrortag.State, halt mirrortag.Halt) (Comparis
 		// The source has deleted the records that could show where the logs have parted.
 		common, resumeAt = p.start, min(p.start, p.sourceStart)
 	}
-	isCompacted := p.log.Config().Cleanup.Compact
-	if p.log.IsTiered() && resumeAt < p.end && (isCompacted || resumeAt < p.log.LocalLogStartOffset()) {
+	// The tier tells discarded records from new ones by their epochs, so the source must be past these epochs.
+	isFixed := p.log.Config().Cleanup.Compact || resumeAt < p.log.LocalLogStartOffset() ||
+		p.route.epoch <= p.log.LastEpoch()
+	if p.log.IsTiered() && resumeAt < p.end && isFixed {
 		c.Recopy = cmp.Or(c.Recopy, "the records in the object store cannot be truncated")
 	}
 	if epoch := p.log.LastEpoch(); p.start < p.end && p.err == nil {
@@ -206,6 +206,7 @@ func (p *probe) comparison(state mirrortag.State, halt mirrortag.Halt) (Comparis
 	c.PartitionDifference = mirrortag.PartitionDifference{
 		Partition: p.tp.Partition, Start: int64(p.start), Common: int64(common), End: int64(p.end),
 		SourceStart: int64(p.sourceStart), SourceEnd: int64(p.sourceEnd), ResumeAt: int64(resumeAt), Aborted: p.aborted,
+		IsRefilled: common > p.start && p.log.MayBeCompactedFrom(resumeAt),
 	}
 	return c, nil
 }

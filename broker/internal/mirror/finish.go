@@ -34,10 +34,13 @@ func (m *mirror) runFinisher(ctx context.Context) {
 		deadline := time.Now().Add(stopTimeout)
 		for attempt := 0; ctx.Err() == nil && m.service.isCoordinator(); attempt++ {
 			isDone, err := m.finish(ctx, time.Now().After(deadline))
+			if err == nil {
+				m.obstacle.Store(nil)
+			} else {
+				m.obstacle.Store(new(messageOf(err)))
+			}
 			if isDone {
 				break
-			} else if err != nil && attempt%100 == 20 {
-				m.logger.Warn("Cannot complete a failover or a truncation yet", "error", err)
 			}
 			m.unfinished.wait(ctx, pollPolicy.Delay(attempt))
 		}

@@ -103,8 +103,12 @@ func (l *link) assign(ctx context.Context, led []ledPartition) {
 			tasks[t.worker] = append(tasks[t.worker], t)
 		}
 	}
-	for _, w := range l.workers {
-		if !slices.Equal(tasks[w], l.tasks[w]) {
+	for id, w := range l.workers {
+		if len(tasks[w]) == 0 {
+			w.stop()
+			delete(l.workers, id)
+			l.source.fetches.Disconnect(func(node kafka.NodeID) bool { return node == id })
+		} else if !slices.Equal(tasks[w], l.tasks[w]) {
 			w.assigned.Store(new(tasks[w]))
 			w.wake.notify()
 		}
@@ -143,7 +147,9 @@ func (l *link) reroute(ctx context.Context, partitions []ledPartition, topics []
 		if w == nil {
 			w = newWorker(l, r.leader)
 			l.workers[r.leader] = w
-			l.goroutines.Go(func() { w.run(ctx) })
+			var workerCtx context.Context
+			workerCtx, w.stop = context.WithCancel(ctx)
+			l.goroutines.Go(func() { w.run(workerCtx) })
 		}
 		p.setTask(&task{p.partition, w, p.epoch, r}, nil)
 	}

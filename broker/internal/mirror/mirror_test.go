@@ -17,6 +17,7 @@ import (
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
+	"moldau.dev/moldau/internal/kafka/extension/storetag"
 	"moldau.dev/moldau/moldautest"
 )
 
@@ -74,7 +75,9 @@ func (s *site) await(topic, description string, condition func(mirrortag.Partiti
 
 func (s *site) awaitEnd(topic string, end int64) {
 	s.t.Helper()
-	s.await(topic, "the mirror catches up", func(p mirrortag.Partition) bool { return p.End == end && p.Lag.Records == 0 })
+	s.await(topic, "the mirror catches up", func(p mirrortag.Partition) bool {
+		return p.End == end && p.Lag.Records == 0
+	})
 }
 
 func (s *site) awaitHalt(halt mirrortag.Halt) {
@@ -94,6 +97,14 @@ func (s *site) awaitProblem(text string) {
 func (s *site) failover(topics ...string) *admin.MirrorReport {
 	selection := mirrortag.Selection{Mirror: east.Mirror, Topics: topics}
 	return must.Get(s.admin.FailoverMirror(s.t.Context(), admin.StopMirrorRequest{Selection: selection}))
+}
+
+func call[Args any](s *site, method storetag.Method[Args, struct{}], args Args) {
+	must.Get(method.ResultOf(must.Get(s.Client().Request(s.t.Context(), method.NewRequest(args)))))
+}
+
+func (s *site) freeze(topics ...string) {
+	call(s, mirrortag.Freeze, mirrortag.Selection{Mirror: east.Mirror, Topics: topics})
 }
 
 type savedValues []string
@@ -185,7 +196,9 @@ func TestMirroredTopicFollowsOnlyTheSource(t *testing.T) {
 	standby.mirror(source)
 	source.CreateTopic("a", 1, "segment.ms=5000")
 	standby.awaitEnd("a", 0)
-	set := []kadm.AlterConfig{{Name: "max.message.bytes", Value: new("5000")}, {Op: kadm.DeleteConfig, Name: "segment.ms"}}
+	set := []kadm.AlterConfig{
+		{Name: "max.message.bytes", Value: new("5000")}, {Op: kadm.DeleteConfig, Name: "segment.ms"},
+	}
 	for name, err := range map[string]error{
 		"produce":        send(t, standby.Client(), "a", "x"),
 		"delete records": must.Get(standby.kadm.DeleteRecords(ctx, offsetInA(0))).Error(),
@@ -337,8 +350,7 @@ func TestPartialTransactionIsReportedAndSaved(t *testing.T) {
 		standby.awaitEnd(topic, 1)
 	}
 	// Freezing the topic keeps its commit marker from arriving.
-	freeze := mirrortag.Freeze.NewRequest(mirrortag.Selection{Mirror: east.Mirror, Topics: []string{"a"}})
-	must.Get(mirrortag.Freeze.ResultOf(must.Get(standby.Client().Request(t.Context(), freeze))))
+	standby.freeze("a")
 	must.OK(t, client.CommitTransaction(t.Context(), producer))
 	standby.WantRecords("b", "in b")
 
@@ -404,4 +416,38 @@ func TestThrottleDelaysTheNextBatch(t *testing.T) {
 	})
 	must.OK(t, standby.admin.PutMirror(t.Context(), mirrortag.PutArgs{Spec: *source.spec()}))
 	standby.awaitEnd("a", 2)
+}
+
+func TestAbandonedFailbackKeepsLocalTransactions(t *testing.T) {
+	other, local := startPair(t)
+	local.CreateTopic("a", 1)
+	producer := local.Client(kgo.TransactionalID("t"))
+	must.OK(t, producer.BeginTransaction())
+	must.OK(t, send(t, producer, "a", "committed"))
+	local.mirror(other)
+	local.freeze("a")
+	must.OK(t, client.CommitTransaction(t.Context(), producer))
+	local.failover()
+	local.WantRecords("a", "committed")
+}
+
+func TestTruncationWaitsForAllReplicas(t *testing.T) {
+	t.Parallel()
+	source, standby := startSite(t, 3), startSite(t, 1)
+	source.CreateTopic("a", 1)
+	source.Produce("a", "common")
+	standby.mirror(source)
+	standby.awaitEnd("a", 1)
+	standby.failover()
+	source.Produce("a", "late")
+	source.Broker(3).Stop()
+	source.mirror(standby)
+	source.freeze("a")
+	plan := must.Get(source.admin.PlanFailback(t.Context(), admin.FailbackRequest{Selection: east}))
+	call(source, mirrortag.Resume, mirrortag.ResumeArgs{Mirror: east.Mirror, Topics: plan.Topics})
+	source.await("a", "the failback waits", func(p mirrortag.Partition) bool {
+		return strings.Contains(p.Error, "broker 3")
+	})
+	source.Broker(3).Start()
+	source.awaitEnd("a", 1)
 }

@@ -19,6 +19,9 @@ import (
 // appendBytes is the size up to which batches are appended together. A log rolls only between appends.
 const appendBytes = 1 << 20
 
+// maxOffset is the highest offset that a source may have. It leaves room for the records after a failover.
+const maxOffset = 1 << 62
+
 // partition is a read-only partition that this broker leads.
 type partition struct {
 	mirror  *mirror
@@ -192,9 +195,14 @@ func (t *task) checkBatches(batches []byte, acceptsHoles bool) (size int, _ erro
 				next, err)
 		case size > 0 && (size+len(b) > limit || b.LastOffset()-log.LogEndOffset() > math.MaxInt32):
 			return size, nil
+		case b.BaseOffset() > maxOffset:
+			return size, fmt.Errorf("the source's batch has the implausible offset %d", b.BaseOffset())
 		case b.LeaderEpoch() < 0 || t.route.epoch < 0:
 			// Replication needs epochs that the controller can stay above. The checksum does not cover this field.
 			b.SetLeaderEpoch(epoch)
+		case b.LeaderEpoch() < epoch:
+			return size, fmt.Errorf("the source's leader epoch falls from %d to %d at offset %d",
+				epoch, b.LeaderEpoch(), b.BaseOffset())
 		case b.LeaderEpoch() >= t.epoch:
 			return size, fmt.Errorf("waiting for a leader epoch above the source's epoch %d", b.LeaderEpoch())
 		}

@@ -49,6 +49,8 @@ type Options struct {
 	CreateTopic func(ctx context.Context, name string) error
 	// HasRemoteSegments, if not nil, reports whether the object store has records of a topic, even of a deleted one.
 	HasRemoteSegments func(topic string, id kafka.UUID, partitions int) bool
+	// AuditACLs records the changes of ACLs that a mirror has made.
+	AuditACLs func(mirror string, changes []string)
 	// Dial opens a connection to a source. The default is net.Dialer.DialContext.
 	Dial client.Dial
 	// Files reads the files that the properties of a source name.
@@ -144,6 +146,8 @@ type mirror struct {
 	bytes, skipped atomic.Int64
 	// unfinished wakes runFinisher.
 	unfinished signal
+	// obstacle holds the error of the last attempt of runFinisher, or nil.
+	obstacle atomic.Pointer[string]
 
 	// Only Service.Run uses these fields.
 	running *metadata.Mirror
@@ -280,6 +284,7 @@ func (s *Service) commitOnce(ctx context.Context, change *metadata.MirrorChange,
 	if !ok {
 		return kafka.Errorf(kerr.UnsupportedVersion, "The active controller does not support mirrors. Upgrade it.")
 	}
+	s.opts.AuditACLs(change.Mirror, result.ACLChanges)
 	for name, e := range result.Errors {
 		failed[name] = kafka.ResponseError(e.Code, e.Message)
 	}
@@ -296,6 +301,9 @@ func (s *Service) commitAll(ctx context.Context, change metadata.MirrorChange) e
 		if err == nil {
 			err = failed[t.Name]
 		}
+	}
+	if err != nil && failed[""] == nil && len(failed) < len(change.Topics) {
+		return unavailable(err) // The call has had an effect, and its repetition concerns only the other topics.
 	}
 	return err
 }

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"net"
 	"strconv"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -25,7 +25,9 @@ const (
 	// sourceTimeout limits a request to the source, except for the fetches of a worker.
 	sourceTimeout = 5 * time.Second
 	// maxSourceResponse is the maximum size of a response in bytes. It must exceed the largest batch.
-	maxSourceResponse = 256 << 20
+	maxSourceResponse = 128 << 20
+	// maxSourceBrokers limits the connections to a source.
+	maxSourceBrokers = 1000
 	// lastFetchByName is the last version of Fetch that needs no topic IDs.
 	lastFetchByName = 12
 )
@@ -36,8 +38,8 @@ type source struct {
 	client *kgo.Client
 	// fetches and lookups send requests to partition leaders. A lookup must not wait behind a long poll.
 	fetches, lookups *peer.Client
-	// addresses maps the ID of each broker to its address.
-	addresses sync.Map
+	// addresses maps the ID of each broker to its address. describe sets it.
+	addresses atomic.Pointer[map[kafka.NodeID]string]
 }
 
 func (s *Service) openSource(spec *mirrortag.Spec) (*source, error) {
@@ -55,8 +57,7 @@ func (s *Service) openSource(spec *mirrortag.Spec) (*source, error) {
 	options := peer.Options{
 		ClientID: id, Dial: dial, SASL: security.SASL, MaxResponseBytes: maxSourceResponse,
 		Address: func(node kafka.NodeID) (string, bool) {
-			stored, _ := src.addresses.Load(node)
-			address, ok := stored.(string)
+			address, ok := (*src.addresses.Load())[node]
 			return address, ok
 		},
 	}
@@ -108,9 +109,14 @@ func (s *source) describe(ctx context.Context, topics []string) (*topology, erro
 	if err != nil {
 		return nil, fmt.Errorf("cannot reach the source: %w", err)
 	}
-	for _, b := range resp.Brokers {
-		s.addresses.Store(kafka.NodeID(b.NodeID), net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))))
+	if len(resp.Brokers) > maxSourceBrokers {
+		return nil, fmt.Errorf("cannot use a source with more than %d brokers", maxSourceBrokers)
 	}
+	addresses := map[kafka.NodeID]string{}
+	for _, b := range resp.Brokers {
+		addresses[kafka.NodeID(b.NodeID)] = net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
+	}
+	s.addresses.Store(&addresses)
 	t := &topology{clusterID: *cmp.Or(resp.ClusterID, new(string)), topics: map[string]*sourceTopic{}}
 	for _, described := range resp.Topics {
 		if described.Topic != nil && described.ErrorCode != kerr.UnknownTopicOrPartition.Code {

@@ -47,6 +47,8 @@ type StatusArgs struct {
 type BrokerStatus struct {
 	Sync   mirrortag.SyncStatus         `json:"sync"`
 	Topics map[string][]PartitionStatus `json:"topics"`
+	// Obstacle tells why the coordinator cannot end the states Stopping and Truncating.
+	Obstacle *string `json:"obstacle,omitempty"`
 }
 
 // PartitionStatus is the status of a partition on its leader.
@@ -73,12 +75,12 @@ func (s *Service) LocalStatus(ctx context.Context, args StatusArgs) (BrokerStatu
 func (s *Service) localStatus(image *metadata.Image, args StatusArgs) BrokerStatus {
 	status, known := BrokerStatus{Topics: map[string][]PartitionStatus{}}, partitions{}
 	if m := s.mirror(args.Mirror); m != nil {
-		status.Sync, known = *m.syncStatus.Load(), *m.partitions.Load()
+		status.Sync, status.Obstacle, known = *m.syncStatus.Load(), m.obstacle.Load(), *m.partitions.Load()
 	}
 	add := func(topic *metadata.Topic, state metadata.MirroredTopic) {
-		for r := range s.ledReplicas(topic) {
-			p := statusOf(r, state, known[r])
-			if args.Transactions {
+		for r, epoch := range s.ledReplicas(topic) {
+			p := statusOf(r, epoch, state, known[r])
+			if args.Transactions && !state.IsUntouched {
 				p.Open, p.Commits = r.Log().OpenTransactions(), r.Log().LastCommits()
 			}
 			status.Topics[topic.Name] = append(status.Topics[topic.Name], p)
@@ -98,10 +100,12 @@ func (s *Service) localStatus(image *metadata.Image, args StatusArgs) BrokerStat
 }
 
 // statusOf returns the status of a replica. p may be nil.
-func statusOf(r *replica.Replica, topic metadata.MirroredTopic, p *partition) (status PartitionStatus) {
+func statusOf(
+	r *replica.Replica, epoch kafka.LeaderEpoch, topic metadata.MirroredTopic, p *partition,
+) (status PartitionStatus) {
 	isMirroring := topic.State == mirrortag.Mirroring
 	if topic.State.IsReadOnly() && !isMirroring {
-		if err := r.CheckReplicated(); err != nil {
+		if err := r.CheckReplicated(epoch); err != nil {
 			status.Unreplicated = messageOf(err)
 		}
 	}
@@ -124,6 +128,7 @@ func statusOf(r *replica.Replica, topic metadata.MirroredTopic, p *partition) (s
 type clusterStatus struct {
 	image      *metadata.Image
 	sync       mirrortag.SyncStatus
+	obstacle   *string
 	partitions map[kafka.TopicPartition]*PartitionStatus
 }
 
@@ -137,7 +142,7 @@ func (s *Service) gather(ctx context.Context, image *metadata.Image, args Status
 		if i == 0 && r.err != nil {
 			all.sync.Error = fmt.Sprintf("broker %d coordinates the mirror, but does not respond", r.broker)
 		} else if i == 0 {
-			all.sync = r.result.Sync
+			all.sync, all.obstacle = r.result.Sync, r.result.Obstacle
 		}
 		for topic, partitions := range r.result.Topics {
 			for i := range partitions {
@@ -177,6 +182,9 @@ func (c *clusterStatus) describe(topic *metadata.Topic, state metadata.MirroredT
 	}
 	if state.State == mirrortag.Stopped {
 		return t
+	}
+	if c.obstacle != nil && (t.State == mirrortag.Stopping || t.State == mirrortag.Truncating) {
+		t.Error = *c.obstacle
 	}
 	for _, p := range c.ofTopic(topic) {
 		if state.State == mirrortag.Mirroring {

@@ -4,19 +4,15 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/semaphore"
 
 	"moldau.dev/moldau/broker/internal/group"
-	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 )
 
@@ -169,11 +165,11 @@ func (r *round) run(ctx context.Context, status *mirrortag.SyncStatus, awaited f
 	if r.isFull {
 		r.fullProblems = nil
 		clear(r.imported)
-		r.copyACLs(ctx)
 	}
 	if err := cmp.Or(r.copyTopics(ctx), groupsErr); err != nil {
 		return err
 	}
+	r.copyACLs(ctx)
 	isComplete := true
 	if len(groups) > 0 || awaited != nil {
 		r.ends, r.endsAt = r.readEnds(ctx), time.Now()
@@ -185,38 +181,4 @@ func (r *round) run(ctx context.Context, status *mirrortag.SyncStatus, awaited f
 		status.SyncedAtMs, status.Groups = start.UnixMilli(), copied
 	}
 	return nil
-}
-
-// copyACLs copies the ACLs of topics, groups and transactional IDs. Those of the cluster stay behind, because they
-// would let the source's administrators and brokers control this cluster.
-func (r *round) copyACLs(ctx context.Context) {
-	if !r.definition.Spec.ACLs || r.isStopped {
-		return
-	}
-	all, err := r.source.readACLs(ctx)
-	if err == nil {
-		copied := slices.DeleteFunc(append([]acl.Binding{}, all...), func(b acl.Binding) bool {
-			return b.Type != kmsg.ACLResourceTypeTopic && b.Type != kmsg.ACLResourceTypeGroup &&
-				b.Type != kmsg.ACLResourceTypeTransactionalId
-		})
-		err = r.service.commitAll(ctx, metadata.MirrorChange{Mirror: r.name, ACLs: copied})
-	}
-	if err != nil {
-		r.fullProblems = append(r.fullProblems, problem{mirrortag.Problem{
-			Message: fmt.Sprint("the ACLs are not copied: ", err),
-			Hint:    "both clusters need an authorizer, and the mirror's user needs DESCRIBE on the source cluster",
-		}, effectOf(err)})
-	}
-}
-
-func (s *source) readACLs(ctx context.Context) ([]acl.Binding, error) {
-	req := &kmsg.DescribeACLsRequest{
-		ResourceType: kmsg.ACLResourceTypeAny, ResourcePatternType: kmsg.ACLResourcePatternTypeAny,
-		Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny,
-	}
-	resp, err := req.RequestWith(ctx, s.client)
-	if err != nil {
-		return nil, err
-	}
-	return acl.FromDescribeResponse(resp), sourceError(resp.ErrorCode)
 }

@@ -141,8 +141,8 @@ func (r *round) copyGroups(ctx context.Context) (copied int, isCurrent bool) {
 			Hint: hintIfDenied(err, "DESCRIBE on the group"),
 		}, effectOf(err)}
 		if errors.Is(err, group.ErrUsedLocally) {
-			p.effect, p.Hint = harmless, fmt.Sprintf("if the group has moved here, run 'moldau mirrors alter %s "+
-				"--exclude-group %s'; otherwise stop its consumers in this cluster and delete it here", r.name, name)
+			p.effect, p.Hint = harmless, "if the group has moved here, leave it out with the flag --exclude-group of "+
+				"'moldau mirrors alter'; otherwise stop its consumers in this cluster and delete it here"
 		}
 		r.problems, isCurrent = append(r.problems, p), isCurrent && p.effect != delays
 		delete(r.imported, name)

@@ -35,10 +35,20 @@ func (s *Service) topicSelector(spec *mirrortag.Spec) func(string) bool {
 	}
 }
 
+// maxPartitions limits what a source can make this cluster create.
+const maxPartitions = 200_000
+
 // copyTopics creates the new topics, and makes the mirrored ones follow the source's partitions, epochs and settings.
 func (r *round) copyTopics(ctx context.Context) error {
 	image := r.service.image()
 	added, followed := r.classifyTopics(ctx, image)
+	total := 0
+	for _, name := range slices.Concat(added, followed) {
+		total += len(r.topology.topics[name].partitions)
+	}
+	if total > maxPartitions {
+		return fmt.Errorf("the mirror selects %d partitions, but can have only %d: split it", total, maxPartitions)
+	}
 	var changes []metadata.MirroredTopicChange
 	for _, name := range followed {
 		if change := r.newChange(image, name); isBehind(image.Topic(name), change.SourceEpochs) {

@@ -34,6 +34,7 @@ var retryPolicy = backoff.Policy{Min: 50 * time.Millisecond, Max: 3 * time.Secon
 type worker struct {
 	link   *link
 	leader leader
+	stop   context.CancelFunc
 	// assigned holds the next list of tasks, or nil if it has not changed.
 	assigned atomic.Pointer[[]*task]
 	wake     signal

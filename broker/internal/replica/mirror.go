@@ -1,7 +1,9 @@
 package replica
 
 import (
+	"cmp"
 	"errors"
+	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -29,7 +31,7 @@ func (r *Replica) lead(epoch kafka.LeaderEpoch, mirrored *metadata.MirroredTopic
 	defer r.writeMu.RUnlock()
 	log, image, tp := r.Log(), r.manager.Image(), r.TopicPartition()
 	switch {
-	case mirrored == nil:
+	case mirrored == nil, mirrored.State == mirrortag.Stopped && mirrored.OwnEpoch == 0:
 		return log.Lead(epoch)
 	case mirrored.State == mirrortag.Stopped:
 		start, err := log.Lead(epoch)
@@ -62,8 +64,19 @@ func (r *Replica) checkWritable() error {
 	}
 }
 
-// IsReadOnlyError reports whether an append has failed because a mirror copies the partition.
-func IsReadOnlyError(err error) bool { return errors.Is(err, kerr.PolicyViolation) }
+// MarkerError converts the error from appending a local transaction's marker, in case a failback has made the partition
+// read-only. While the failback can still be given up, the coordinator must try again. After that, the other cluster's
+// marker decides and the result is nil, because an error would block the transactional ID.
+func (r *Replica) MarkerError(err error) error {
+	switch mirrored := r.mirrored.Load(); {
+	case mirrored == nil || !errors.Is(err, kerr.PolicyViolation):
+		return err
+	case mirrored.IsUntouched:
+		return kerr.NotLeaderForPartition
+	default:
+		return nil
+	}
+}
 
 // AppendMirrored appends complete batches of the source unchanged. epoch must be a leader epoch of this node in the
 // state Mirroring, and must be above the epochs of the batches. The errors are those of storage.Log.AppendAsFollower.
@@ -124,12 +137,22 @@ func (r *Replica) writeMirrored(epoch kafka.LeaderEpoch, write func() error) err
 }
 
 // CheckReplicated returns an error unless every replica that can be elected cleanly has exactly this leader's log. A
-// follower proves that by a fetch in the current leader epoch.
-func (r *Replica) CheckReplicated() error {
+// follower proves that by a fetch in the given leader epoch.
+//
+// A truncation needs all replicas. The leader epochs do not always tell a replica that returns later to discard its
+// records, and it could win an election because its log is the longest.
+func (r *Replica) CheckReplicated(epoch kafka.LeaderEpoch) error {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	if err := r.core.CheckLeader(); err != nil {
+	if err := cmp.Or(r.core.CheckLeader(), r.core.CheckEpoch(epoch)); err != nil {
 		return err
+	}
+	if mirrored := r.mirrored.Load(); mirrored != nil && mirrored.State == mirrortag.Truncating {
+		for _, id := range r.core.Registration().Replicas {
+			if !r.core.InISR(id) {
+				return fmt.Errorf("broker %d must truncate its replica too; start it or decommission it", id)
+			}
+		}
 	}
 	if err := r.core.CheckEnoughReplicas(r.Log().Config().MinInSyncReplicas); err != nil {
 		return err

@@ -86,7 +86,7 @@ type Log struct {
 	epochs    *leaderepoch.Cache // epochs is the leader epoch cache. It has its own lock.
 	// leaderEpoch is the latest epoch passed to Lead or Follow. Appends for older epochs are rejected.
 	leaderEpoch kafka.LeaderEpoch
-	// mirrorEpoch is the last argument of LeadMirror, or 0 after Follow. It is read without the lock.
+	// mirrorEpoch is the last argument of LeadMirror, or 0 after Lead or Follow. It is read without the lock.
 	mirrorEpoch atomic.Int32
 	// idleSnapshot is the offset of the producer snapshot that was taken when the log became idle, or -1 if there is
 	// none.

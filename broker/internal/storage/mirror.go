@@ -13,20 +13,24 @@ import (
 // These batches have lower epochs, so they remove the leader's own epoch from the leader epoch cache. EndOffsetForEpoch
 // continues to respond as if that epoch began at the log end offset.
 func (l *Log) LeadMirror(epoch kafka.LeaderEpoch) (kafka.Offset, error) {
-	l.mirrorEpoch.Store(int32(epoch))
-	return l.Lead(epoch)
+	return l.lead(epoch, epoch)
 }
 
 // TruncateCommitted is like TruncateAsFollower for records that compaction may have seen. In that case it empties the
 // log, because these records may have caused the removal of earlier ones. The caller must then copy the log again.
 func (l *Log) TruncateCommitted(offset kafka.Offset, epoch kafka.LeaderEpoch) error {
 	return l.truncate(epoch, func() error {
-		isCleanable := l.Config().Cleanup.Compact && offset < min(l.activeSegment().BaseOffset(), l.HighWatermark())
-		if isCleanable || offset < kafka.Offset(l.cleaned.Load()) {
+		if l.MayBeCompactedFrom(offset) {
 			return l.beginFullTruncationLocked(min(offset, l.LogStartOffset()))
 		}
 		return l.beginTruncationLocked(offset)
 	})
+}
+
+// MayBeCompactedFrom reports whether a finished or running compaction may have read records at or above an offset.
+func (l *Log) MayBeCompactedFrom(offset kafka.Offset) bool {
+	isCleanable := l.Config().Cleanup.Compact && offset < min(l.activeSegment().BaseOffset(), l.HighWatermark())
+	return isCleanable || offset < kafka.Offset(l.cleaned.Load())
 }
 
 // AbortTransactions appends an abort marker with the given Unix time for each open transaction that began below an

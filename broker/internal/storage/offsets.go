@@ -172,7 +172,9 @@ func (l *Log) EpochForOffset(offset kafka.Offset) (kafka.LeaderEpoch, bool) {
 // Lead starts a leader epoch of this node at the log end offset, and returns that offset. From then on, appends for
 // older epochs are rejected. The epoch checkpoint is written by the next sync, because an epoch without records does
 // not need to be durable.
-func (l *Log) Lead(epoch kafka.LeaderEpoch) (start kafka.Offset, err error) {
+func (l *Log) Lead(epoch kafka.LeaderEpoch) (start kafka.Offset, err error) { return l.lead(epoch, 0) }
+
+func (l *Log) lead(epoch, mirrorEpoch kafka.LeaderEpoch) (start kafka.Offset, err error) {
 	if err := l.ensureWritable(); err != nil {
 		return kafka.UnknownOffset, err
 	}
@@ -184,6 +186,7 @@ func (l *Log) Lead(epoch kafka.LeaderEpoch) (start kafka.Offset, err error) {
 	l.leaderEpoch = epoch
 	start = l.LogEndOffset()
 	l.epochs.Assign(epoch, start)
+	l.mirrorEpoch.Store(int32(mirrorEpoch))
 	// Sync if flush.messages requires it, because records that survived a process crash may be only in the page cache.
 	l.syncIfDue()
 	return start, nil

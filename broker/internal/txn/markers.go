@@ -58,11 +58,8 @@ func (s *Service) WriteMarkers(ctx context.Context, all []Markers) []Failures {
 				var a replica.Appended
 				if a, err = appends.Append(r, batch.Clone(), replica.AcksAll, appendOpts); err == nil {
 					appended, records = append(appended, a), append(records, target{i, tp})
-				} else if replica.IsReadOnlyError(err) {
-					// A failback has made the topic a mirror, so the other cluster's marker decides. An error would
-					// block the transactional ID.
-					err = nil
 				}
+				err = r.MarkerError(err)
 			}
 			failures[i].add(tp, err)
 		}

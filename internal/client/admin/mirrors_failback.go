@@ -76,10 +76,26 @@ func (cl *Client) PlanFailback(ctx context.Context, req FailbackRequest) (_ *Fai
 	if len(req.Topics) == 0 && len(topics) > 0 {
 		cl.warnf("these topics stay as they are, because the source does not have them: %s", someOf(sortedKeys(topics)))
 	}
+	cl.warnOfRefills(plan.Topics)
 	if plan.Discards, err = cl.readDiscards(ctx, plan.Topics, nil); err != nil {
 		return nil, err
 	}
 	return plan, nil
+}
+
+func (cl *Client) warnOfRefills(differences []mirrortag.Difference) {
+	var names []string
+	for _, d := range differences {
+		for _, p := range d.Partitions {
+			if p.IsRefilled && d.Recopy == "" {
+				names = append(names, partitionName(d.Topic, p.Partition))
+			}
+		}
+	}
+	if len(names) > 0 {
+		cl.warnf("these compacted partitions are emptied and copied again, so only the source has their records "+
+			"until the mirror has caught up: %s", someOf(names))
+	}
 }
 
 func checkNoOriginals(differences []mirrortag.Difference) error {

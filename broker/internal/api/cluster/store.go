@@ -48,6 +48,10 @@ func BlockingStoreCall[Args, Result any](
 		})
 }
 
+// maxUnprivilegedArgs is the size in bytes above which only brokers and administrators may send the arguments of a
+// call. Decoding them takes many times their size in memory.
+const maxUnprivilegedArgs = 64 << 10
+
 // callStore responds to a call of package storetag. The response has no tagged field if the method is unknown.
 func (h *Handlers) callStore(
 	ctx context.Context, rc *request.Context, req *kmsg.DescribeClusterRequest, call storetag.Call,
@@ -59,6 +63,11 @@ func (h *Handlers) callStore(
 		}
 		if c.permission != kmsg.ACLOperationUnknown {
 			if err := rc.Authorize(c.permission, request.Cluster); err != nil {
+				return nil, err
+			}
+		}
+		if len(call.Args) > maxUnprivilegedArgs && c.permission != kmsg.ACLOperationClusterAction {
+			if err := rc.Authorize(kmsg.ACLOperationAlter, request.Cluster); err != nil {
 				return nil, err
 			}
 		}

@@ -184,7 +184,11 @@ func (h *Handlers) sync(
 func (h *Handlers) stop(ctx context.Context, rc *request.Context, args mirrortag.Selection) (_ struct{}, err error) {
 	if err = h.authorize(rc, kmsg.ACLOperationAlter, args.Mirror); err == nil {
 		rc.Wait(func() { _, err = h.Mirrors.Stop(ctx, args) })
-		h.Audit.RecordCall(rc, mirrortag.Stop.Name, describeSelection(args), err)
+		// A call with an unknown topic has no effect, whatever its error says.
+		image := h.Image()
+		if err == nil || !slices.ContainsFunc(args.Topics, func(name string) bool { return image.Topic(name) == nil }) {
+			h.Audit.RecordCall(rc, mirrortag.Stop.Name, describeSelection(args), err)
+		}
 	}
 	return struct{}{}, err
 }
@@ -200,5 +204,10 @@ func (h *Handlers) compare(
 	if err == nil {
 		rc.Wait(func() { all, err = h.Mirrors.Compare(ctx, args) })
 	}
-	return all, err
+	if rc.Allows(kmsg.ACLOperationAlter, request.Cluster) {
+		return all, err
+	}
+	return slices.DeleteFunc(all, func(d mirrortag.Difference) bool {
+		return h.Image().MirroredTopic(d.Topic).Mirror != args.Mirror
+	}), err
 }

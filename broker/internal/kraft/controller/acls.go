@@ -2,6 +2,7 @@ package controller
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -48,6 +49,11 @@ func (c *Core) validateACL(b acl.Binding) error {
 	if b.HasRange() && c.metadataVersion() < metadata.MetadataVersion44IV1 {
 		return kafka.Errorf(kerr.UnsupportedVersion,
 			"CIDR-based ACL host patterns require metadata version %v or higher.", metadata.MetadataVersion44IV1)
+	}
+	if b.Type == kmsg.ACLResourceTypeCluster && strings.HasPrefix(b.Name, acl.MirrorPrefix) &&
+		b.Permission == kmsg.ACLPermissionTypeDeny {
+		return kafka.Errorf(kerr.InvalidRequest,
+			"An ACL on a mirror can only allow. A permission on the cluster covers all mirrors.")
 	}
 	return b.Validate()
 }

@@ -42,6 +42,9 @@ func (c *Core) changeMirror(now time.Time, req *kmsg.AllocateProducerIDsRequest,
 	}
 	more, err := c.changeMirrorDefinition(change)
 	collect("", more, err)
+	if change.ACLs != nil {
+		result.ACLChanges = c.describeACLChanges(more)
+	}
 	if mirror, missing := next.image.Mirror(change.Mirror); err == nil && missing == nil {
 		for i := range change.Topics {
 			more, err := next.changeMirroredTopic(now, mirror, &change.Topics[i])
@@ -125,6 +128,9 @@ func (c *Core) replaceMirroredACLs(mirror string, wanted []acl.Binding) (records
 		if err := c.validateACL(b); err != nil {
 			return nil, err
 		}
+		if len(b.Name)+len(b.Principal)+len(b.Host) > math.MaxInt16 {
+			return nil, kafka.Errorf(kerr.InvalidRequest, "An ACL is too long.")
+		}
 		missing[b] = true
 	}
 	for r := range c.image.ACLs() {
@@ -138,6 +144,24 @@ func (c *Core) replaceMirroredACLs(mirror string, wanted []acl.Binding) (records
 		records = append(records, metadata.ACLRecord(idOf(b), b))
 	}
 	return records, nil
+}
+
+func (c *Core) describeACLChanges(records []metadata.Record) (changes []string) {
+	removed := map[kafka.UUID]bool{}
+	for _, record := range records {
+		switch r := record.(type) {
+		case *metadata.AccessControlEntryRecord:
+			changes = append(changes, "add "+r.Binding().String())
+		case *metadata.RemoveAccessControlEntryRecord:
+			removed[r.ID] = true
+		}
+	}
+	for r := range c.image.ACLs() {
+		if removed[r.ID] {
+			changes = append(changes, "remove "+r.Binding().String())
+		}
+	}
+	return changes
 }
 
 // mirrorTransitions lists the states that may follow each state. A topic of no mirror has the empty state.
@@ -181,6 +205,9 @@ func (c *Core) changeMirroredTopic(
 		return []metadata.Record{&metadata.RemoveTopicRecord{TopicID: topic.ID}}, nil
 	case next.State == old.State:
 		return c.followSource(topic, change, func(e kafka.LeaderEpoch) kafka.LeaderEpoch { return e })
+	case next.State == mirrortag.Frozen && !old.State.IsReadOnly(),
+		old.IsUntouched && next.State != mirrortag.Truncating:
+		next.IsUntouched, next.OwnEpoch = true, old.OwnEpoch
 	case next.State == mirrortag.Stopped:
 		next.OwnEpoch = c.firstOwnEpoch(topic)
 	case next.State == mirrortag.Mirroring && old.State == "":

@@ -203,6 +203,9 @@ type PartitionDifference struct {
 	SourceEnd   int64 `json:"sourceEnd"`
 	// ResumeAt is the offset from which the source is copied. It is Common unless the logs have no common records.
 	ResumeAt int64 `json:"resumeAt"`
+	// IsRefilled is true if Resume empties the partition and copies the common records again. Compaction may have
+	// removed some of them because of the discarded records.
+	IsRefilled bool `json:"refilled,omitempty"`
 	// Aborted lists the transactions that began before Common, and that the source aborted when it failed over. The
 	// local log may have committed them after Common, so their records are lost as well.
 	Aborted []Transaction `json:"aborted,omitempty"`
