@@ -16,6 +16,7 @@ type Query struct {
 	Group   string `json:"consumerGroupId"`
 	Details struct {
 		State, Error, WaitingFor string
+		Mirror                   string
 		IsCopied                 bool `json:"copied"`
 		Lag                      int64
 		EarlierSkips             admin.Skips
@@ -40,6 +41,7 @@ func checkQueries(e *examination) {
 	var failing, copied, waiting, paused []string
 	for _, q := range e.Queries.Value {
 		switch d := q.Details; {
+		case d.Mirror != "": // The queries of a standby cluster cannot run.
 		case d.IsCopied:
 			copied = append(copied, q.ID)
 		case d.State == "ERROR":

@@ -230,9 +230,15 @@ func (s *configState) runnableTasks() (ids []api.TaskID) {
 	return ids
 }
 
+// isReadOnly reports whether the topic belongs to a mirror. All connectors are then stopped, and have no tasks.
+func (s *configState) isReadOnly() bool { return s.origin.Mirror != "" }
+
 // apply changes the state according to a record. It ignores unknown keys, such as session-key.
 func (s *configState) apply(r *kgo.Record) error {
 	key := string(r.Key)
+	if s.isReadOnly() && !strings.HasPrefix(key, connectorPrefix) && !strings.HasPrefix(key, targetPrefix) {
+		return nil // The tasks belong to the mirror's source. The leader could neither remove nor fence them.
+	}
 	if name, ok := strings.CutPrefix(key, connectorPrefix); ok {
 		return s.applyConnector(name, r)
 	} else if id, ok := strings.CutPrefix(key, taskPrefix); ok {

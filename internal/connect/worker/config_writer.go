@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client"
@@ -127,23 +126,32 @@ func (h *herder) lookupOrigin(ctx context.Context) error {
 	})
 }
 
-// checkOrigin abandons the herder if the cluster has got another ID. A standalone worker can outlive a restore, and its
-// topics do not show one if they have not changed since the backup.
+var errNewOrigin = errors.New("the worker starts again after a restore, a failover or a failback. Try again")
+
+// checkOrigin abandons the herder and returns errNewOrigin after a restore, and if a mirror has made the config topic
+// read-only or writable. The records of the topics need not show any of these events.
 func (h *herder) checkOrigin(ctx context.Context) error {
-	req := kmsg.NewPtrMetadataRequest()
-	req.Topics = []kmsg.MetadataRequestTopic{}
-	resp, err := req.RequestWith(ctx, h.client)
-	if err != nil || resp.ClusterID == nil {
+	current, err := client.LookupOrigin(ctx, h.client, h.settings.ConfigTopic)
+	if err != nil || !current.Replaces(h.origin()) {
 		return err
 	}
-	current := &kgo.Record{Headers: []kgo.RecordHeader{{Key: client.OriginHeader, Value: []byte(*resp.ClusterID)}}}
-	var isOther bool
-	h.locked(func() { isOther = h.configs.origin.IsCopied(current) })
-	if !isOther {
-		return nil
+	h.restart()
+	return errNewOrigin
+}
+
+func (h *herder) origin() client.Origin {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.configs.origin
+}
+
+// keepCheckingOrigin lets an idle worker notice a failover or a failback.
+func (h *herder) keepCheckingOrigin(ctx context.Context) {
+	for pause.For(ctx, h.settings.heartbeatInterval) == nil {
+		attempt, cancel := context.WithTimeout(ctx, h.settings.sessionTimeout)
+		_ = h.checkOrigin(attempt) // The heartbeats report an unavailable cluster.
+		cancel()
 	}
-	h.abandon()
-	return errors.New("the cluster has a new ID, as after a restore, so the worker starts again. Try again")
 }
 
 // applyConfig applies a record of the config topic. As in Kafka, requests to restart or to change the log level count

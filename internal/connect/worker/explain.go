@@ -34,6 +34,11 @@ func diagnose(e *api.Explanation, now time.Time) (findings []api.Finding) {
 	switch state := e.Connector.State; {
 	case state == api.Failed:
 		return []api.Finding{{IsProblem: true, Message: "The connector cannot run: " + sentence(e.Connector.Trace)}}
+	case e.Connector.Trace == mirroredTrace:
+		return []api.Finding{{
+			Message: "The connector is stopped: " + sentence(mirroredTrace),
+			Hint:    "After a promotion or a failover, start it with: " + command("resume"),
+		}}
 	case state == api.Stopped && e.Connector.Trace != "":
 		return []api.Finding{{
 			IsProblem: true, Message: "The connector is stopped: " + sentence(e.Connector.Trace),

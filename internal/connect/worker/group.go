@@ -87,7 +87,9 @@ func (h *herder) needsRebalance() bool {
 
 // join takes part in rebalances until one of them completes.
 func (h *herder) join(ctx context.Context) error {
-	if err := h.checkOrigin(ctx); err != nil {
+	if err := h.checkOrigin(ctx); errors.Is(err, errNewOrigin) {
+		return fatalError{err} // The next herder joins.
+	} else if err != nil {
 		return err
 	}
 	for {

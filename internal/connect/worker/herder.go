@@ -40,6 +40,8 @@ type herder struct {
 	wasStarted atomic.Bool
 	// abandon ends run, so that Worker.Run builds a new herder from the topics.
 	abandon context.CancelFunc
+	// replaced is closed when the worker has the next herder.
+	replaced chan struct{}
 	// The clients are set before hasStarted.
 	client               *kgo.Client
 	configLog, statusLog *topicLog
@@ -69,7 +71,7 @@ type herder struct {
 
 func newHerder(w *Worker) *herder {
 	return &herder{
-		worker: w, settings: w.opts.Settings, logger: w.opts.Logger,
+		worker: w, settings: w.opts.Settings, logger: w.opts.Logger, replaced: make(chan struct{}),
 		writing: semaphore.NewWeighted(1), asking: semaphore.NewWeighted(1),
 		changed: make(chan struct{}), configs: newConfigState(w.opts.Catalog), statuses: newStatusState(),
 		member: membership{generation: noGeneration},
@@ -169,12 +171,14 @@ func (h *herder) run(ctx context.Context) (err error) {
 		return err
 	}
 	defer h.configLog.close()
-	if h.statusLog, err = h.openLog(ctx, h.settings.statuses, h.statuses.apply); err != nil {
+	if h.statusLog, err = h.openLog(ctx, h.settings.statuses, h.applyStatus); err != nil {
 		return err
 	}
 	defer h.statusLog.close()
-	if err = h.prepareTopic(ctx, h.settings.offsets); err != nil {
-		return err
+	if h.origin().Mirror == "" { // Otherwise the mirror creates the topic, with the partitions of its source.
+		if err = h.prepareTopic(ctx, h.settings.offsets); err != nil {
+			return err
+		}
 	}
 	return h.serve(ctx)
 }
@@ -189,6 +193,7 @@ func (h *herder) serve(ctx context.Context) (err error) {
 	goroutines.Go(func() { h.keepHeartbeating(background) })
 	goroutines.Go(func() { h.keepPublishing(background) })
 	goroutines.Go(func() { h.keepPreparingTasks(background) })
+	goroutines.Go(func() { h.keepCheckingOrigin(background) })
 	select {
 	case <-ctx.Done():
 	case err = <-failure:
@@ -209,6 +214,15 @@ func (h *herder) beginStop(reason error) {
 	h.update(func() { h.stopReason = cmp.Or(h.stopReason, reason, errors.New("it is shutting down")) })
 }
 
+// errRestarting is the stopReason of a herder that Worker.Run is about to replace.
+var errRestarting = errors.New("it reads its topics again")
+
+// restart abandons the herder, and makes new requests wait for the next one.
+func (h *herder) restart() {
+	h.beginStop(errRestarting)
+	h.abandon()
+}
+
 func healthy() api.Health {
 	return api.Health{Status: api.Healthy, Message: "Worker has completed startup and is ready to handle requests."}
 }
@@ -221,9 +235,9 @@ func (h *herder) health() api.Health {
 		detail = " The latest error is: " + h.obstacle.Error()
 	}
 	switch {
-	case h.stopReason != nil:
+	case h.stopReason != nil && !errors.Is(h.stopReason, errRestarting):
 		return api.Health{Status: api.Unhealthy, Message: "The worker has stopped: " + h.stopReason.Error()}
-	case !h.hasStarted:
+	case !h.hasStarted || h.stopReason != nil:
 		return api.Health{Status: api.Starting, Message: "Worker is still starting up." + detail}
 	case time.Since(h.member.lastContact) > h.settings.sessionTimeout:
 		return api.Health{Status: api.Unhealthy, Message: "The worker cannot reach its group coordinator." + detail}

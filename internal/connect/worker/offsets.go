@@ -31,7 +31,11 @@ func (w *Worker) Offsets(ctx context.Context, name string) ([]connect.Offset, er
 // EditOffsets changes the offsets of a stopped connector. A nil list deletes all of them. It first waits until the
 // tasks have stopped, because they commit offsets while they stop, and until the leader has fenced their producers.
 func (w *Worker) EditOffsets(ctx context.Context, name string, offsets []connect.Offset) error {
-	h, c, err := w.find(ctx, name, notFound)
+	_, c, err := w.find(ctx, name, notFound)
+	if err != nil {
+		return err
+	}
+	h, err := w.writable(ctx)
 	if err != nil {
 		return err
 	}

@@ -167,6 +167,15 @@ func (h *herder) trackTopics(id api.TaskID, topics []string) (isAnyNew bool) {
 	return isAnyNew
 }
 
+// applyStatus applies a record of the status topic. A worker whose connectors are read-only has no tasks, so it neither
+// uses nor publishes statuses. The mirror may copy that topic too, if it does not have the default name.
+func (h *herder) applyStatus(r *kgo.Record) error {
+	if h.configs.isReadOnly() {
+		return nil
+	}
+	return h.statuses.apply(r)
+}
+
 // keepPublishing writes the statuses that differ from the status topic. It thereby also repairs a status that the
 // previous owner of a task has written too late.
 func (h *herder) keepPublishing(ctx context.Context) {
@@ -186,7 +195,7 @@ func (h *herder) publish(ctx context.Context) error {
 		for id, all := range due {
 			records = append(records, incidentsRecord(id, all))
 		}
-		if h.isLeader() {
+		if h.isLeader() && !h.configs.isReadOnly() {
 			records = slices.Concat(records, h.leaderStatuses(), h.obsoleteIncidents())
 		}
 		return len(records)+len(released) > 0
@@ -267,12 +276,17 @@ func (h *herder) localStatus(t *localTask) api.InstanceStatus {
 	return status
 }
 
+// mirroredTrace is the reason for which the connectors of a standby cluster are stopped.
+const mirroredTrace = "a mirror copies it from another cluster, so it is read-only"
+
 // connectorStatus derives the status of a connector from its configuration.
 //
 // Differs from Kafka: no Connector instance runs. The status shows the target state, and the leader as the worker.
 func (h *herder) connectorStatus(c *connector) api.InstanceStatus {
 	status := api.InstanceStatus{State: api.State(c.target), WorkerID: h.member.Leader, Version: version.Number}
-	if c.plugin == nil {
+	if h.configs.isReadOnly() {
+		status.Trace = mirroredTrace
+	} else if c.plugin == nil {
 		status.State, status.Trace = api.Failed, c.classError.Error()
 	} else if c.copiedTarget == targetPaused || c.copiedTarget == targetStopped {
 		status.Trace = "a restore or a mirror has copied it from another cluster, in which it was " +

@@ -111,7 +111,7 @@ func (l *topicLog) follow(ctx context.Context, apply func(*kgo.Record) error) {
 	if ctx.Err() == nil {
 		l.herder.logger.Error("A topic of the Connect worker was deleted or has lost records, so the worker restarts",
 			"topic", l.topic, "error", err)
-		l.herder.abandon()
+		l.herder.restart()
 	}
 }
 

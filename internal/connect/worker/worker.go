@@ -2,6 +2,7 @@ package worker
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -92,7 +93,7 @@ func (w *Worker) Run(ctx context.Context) error {
 		if w.herder.Load().wasStarted.Swap(true) {
 			next := newHerder(w)
 			next.wasStarted.Store(true)
-			w.herder.Store(next)
+			close(w.herder.Swap(next).replaced)
 		}
 		if err := w.herder.Load().run(ctx); err != nil {
 			return err
@@ -167,14 +168,42 @@ func (w *Worker) LocalTasks() (tasks []LocalTask) {
 // started returns the herder when it has joined its group. It wakes a dormant worker.
 func (w *Worker) started(ctx context.Context) (*herder, error) {
 	w.Wake()
-	h := w.herder.Load()
-	var isUsable bool
-	h.awaitFor(ctx, startTimeout, func() bool {
-		isUsable = h.hasStarted && h.stopReason == nil
-		return h.hasStarted || h.stopReason != nil
-	})
-	if !isUsable {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	for {
+		h := w.herder.Load()
+		var stopReason error
+		err := h.await(ctx, func() bool {
+			stopReason = h.stopReason
+			return h.hasStarted || stopReason != nil
+		})
+		if err == nil && stopReason == nil {
+			return h, nil
+		}
+		if errors.Is(stopReason, errRestarting) {
+			select {
+			case <-h.replaced:
+				continue
+			case <-ctx.Done():
+			}
+		}
 		return nil, api.Errorf(http.StatusServiceUnavailable, "%s", h.health().Message)
+	}
+}
+
+// writable is like started, but fails while a mirror makes the config topic read-only. It asks a broker first, so that
+// a request succeeds directly after a failover.
+func (w *Worker) writable(ctx context.Context) (*herder, error) {
+	h, err := w.started(ctx)
+	if err == nil && h.checkOrigin(ctx) != nil {
+		h, err = w.started(ctx) // If Kafka is unavailable, this is the same herder, and the write reports the error.
+	}
+	if err != nil {
+		return nil, err
+	}
+	if mirror := h.origin().Mirror; mirror != "" {
+		return nil, api.Errorf(http.StatusBadRequest, "The connectors are read-only because the mirror %s copies them "+
+			"from another cluster. Change them there, or run 'moldau mirrors promote %[1]s' first", mirror)
 	}
 	return h, nil
 }
@@ -202,7 +231,7 @@ func (w *Worker) change(ctx context.Context, decide decision) error {
 			return err
 		}
 	}
-	h, err := w.started(ctx)
+	h, err := w.writable(ctx)
 	if err != nil {
 		return err
 	}

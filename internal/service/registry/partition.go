@@ -169,6 +169,9 @@ func (p partition) produceAt(ctx context.Context, at kafka.Offset, records []cat
 		return catalog.Errorf(catalog.TooLarge,
 			"The write needs %d bytes, which is too large for the topic %s: raise its max.message.bytes",
 			batch.Len(), kafka.SchemasTopic)
+	case errors.Is(err, kerr.PolicyViolation): // The broker's message names the mirror that owns the topic.
+		return catalog.Errorf(catalog.NotPermitted, "The registry cannot store the change: %s",
+			*cmp.Or(result.ErrorMessage, new(err.Error())))
 	case err == nil && result.BaseOffset != int64(at):
 		return catalog.Errorf(catalog.StoreFailed, "Another schema registry has concurrently written offset %d of "+
 			"%s, so ids could collide: stop it, or set moldau.registry.url to its address", at, kafka.SchemasTopic)

@@ -134,6 +134,8 @@ type Query struct {
 	Error string `json:"error,omitempty"`
 	// IsCopied is true if the query is Paused only because a restore or a mirror has copied it from another cluster.
 	IsCopied bool `json:"isCopied,omitempty"`
+	// Mirror names the mirror that makes the query read-only and keeps it Paused, or is empty.
+	Mirror string `json:"mirror,omitempty"`
 	// Replacement describes the progress of CREATE OR REPLACE, if one is under way.
 	Replacement string `json:"replacement,omitempty"`
 	// Lag is the number of offsets that the query has yet to read.

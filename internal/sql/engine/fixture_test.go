@@ -53,12 +53,16 @@ type fixture struct {
 func withFixture(t *testing.T, test func(*testing.T, *fixture), options ...moldautest.Option) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
-		broker := moldautest.Start(t, append(options, moldautest.WithVirtualNetwork())...)
-		test(t, &fixture{
-			Broker: broker, t: t, client: broker.Client(kgo.RecordPartitioner(client.NewPartitioner())),
-			nodes: map[string]*node{}, denied: map[string]bool{}, masks: map[string]serde.Mask{},
-		})
+		test(t, newFixture(t, append(options, moldautest.WithVirtualNetwork())...))
 	})
+}
+
+func newFixture(t *testing.T, options ...moldautest.Option) *fixture {
+	broker := moldautest.Start(t, options...)
+	return &fixture{
+		Broker: broker, t: t, client: broker.Client(kgo.RecordPartitioner(client.NewPartitioner())),
+		nodes: map[string]*node{}, denied: map[string]bool{}, masks: map[string]serde.Mask{},
+	}
 }
 
 func (f *fixture) update(change func()) {

@@ -81,7 +81,7 @@ func (j *jobs) run(ctx context.Context, job definitions.Job) {
 	e := j.engine
 	e.retry(ctx, job.Group, func() error { return j.runWhileGranted(ctx, job) })
 	// Another node may have finished the cleanup already. A late join of this node has then created the group again.
-	if state, _ := e.definitions.Current(); !state.HasGroup(job.Group) {
+	if state, _ := e.definitions.Current(); !state.HasGroup(job.Group) && state.Mirror == "" {
 		e.retry(e.lifetime, job.Group, func() error { return j.delete(e.lifetime, job.Group) })
 	}
 }

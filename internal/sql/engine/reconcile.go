@@ -26,6 +26,9 @@ func (e *Engine) reconcile(ctx context.Context) {
 	}}
 	for ctx.Err() == nil {
 		state, outdated := e.definitions.Current()
+		if state.Mirror != "" {
+			state = definitions.NewState() // The mirror's source does all the work.
+		}
 		wanted, unsettled := map[string]definitions.Job{}, map[string]*definitions.Query{}
 		for _, q := range state.Queries {
 			for _, job := range q.Jobs() {

@@ -52,7 +52,8 @@ func (e *Engine) deleteLateStagingTopic(ctx context.Context, q *definitions.Quer
 		return nil
 	}
 	state, _ := e.definitions.Current()
-	if now := state.Queries[q.ID]; now != nil && now.Replacement != nil && now.Replacement.Next.Group == r.Next.Group {
+	now := state.Queries[q.ID]
+	if state.Mirror != "" || now != nil && now.Replacement != nil && now.Replacement.Next.Group == r.Next.Group {
 		return nil
 	}
 	return e.cluster.deleteTopic(ctx, r.StagingTopic(), [16]byte{})

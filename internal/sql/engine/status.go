@@ -31,10 +31,12 @@ func (c *call) describeQueries(queries []*definitions.Query) (described []api.Qu
 	}
 	lagCtx, cancel := context.WithTimeout(c.ctx, lagTimeout)
 	defer cancel()
+	state, _ := c.engine.definitions.Current()
 	for _, q := range queries {
 		status := statuses[q.Current.Group]
 		d := describeVersion(&q.Current)
 		d.ID, d.Owner, d.State, d.IsCopied = q.ID, q.Owner, c.engine.stateOf(q, status), q.IsCopied
+		d.Mirror = state.Mirror
 		d.Error, d.LastRowError = c.failureOf(&q.Current, status), c.redact(&q.Current, status.LastRowError)
 		d.Lag, d.Processed, d.Produced = status.Lag, status.Processed, status.Produced
 		d.Late, d.Failed, d.Dropped = status.Late, status.Failed, status.Dropped
@@ -81,6 +83,9 @@ func skippedText(q api.Query, isExpected bool) string {
 
 // noteOf returns the most important remark about a query. It may be empty.
 func noteOf(q api.Query) string {
+	if q.Mirror != "" {
+		return "read-only because the mirror " + q.Mirror + " copies it from another cluster"
+	}
 	if q.IsCopied {
 		return "copied from another cluster, in which it may still run"
 	}

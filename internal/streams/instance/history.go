@@ -290,6 +290,21 @@ func (t *ownedTask) checkRestoredStores() error {
 	return nil
 }
 
+// reportCopiedOffsets warns if the task continues from offsets that it has committed in another cluster. A mirror
+// copies offsets later than records, so a failover can keep the results of input that the task now reads again.
+// checkRestoredStores detects that in a changelog. An output does not show it, because other tasks write there too.
+func (t *ownedTask) reportCopiedOffsets() {
+	s := t.session
+	cluster := s.fetcher.topics[t.sources[0].Name].Cluster
+	isForeign := func(m task.Mark) bool { return m.IsForeignTo(cluster) }
+	hasUnread := func(tp topicPartition) bool { return t.starts[tp.topic].Next < t.inputEnds[tp.topic] }
+	if slices.ContainsFunc(t.saved.marks, isForeign) && slices.ContainsFunc(t.inputs(), hasUnread) {
+		s.logger.Warn("A task continues from the offsets of another cluster", "task", t.id.String(),
+			"hint", "after 'moldau mirrors failover', it may repeat the results of the last seconds; "+
+				"a promotion or a restore repeats nothing")
+	}
+}
+
 // checkOffsetsAreCurrent returns an error that is not fatal if the committed offsets have changed since the task's
 // start. A member that was paused may have lost the task without knowing it, and then restores its successor's state.
 func (t *ownedTask) checkOffsetsAreCurrent() error {

@@ -195,6 +195,7 @@ func (t *ownedTask) runIfRestored() (err error) {
 		s.fetcher.add(c)
 	}
 	t.countDeleted()
+	t.reportCopiedOffsets()
 	t.reportAbandonedRecords()
 	if isLarge := t.measureMetadata(); isLarge || t.mustAnnounce() {
 		t.changed, s.mustAnnounce = true, true

@@ -45,12 +45,12 @@ func (p *platform) resumeQuery(sink string) { p.changeQueryState(sink, "RESUME",
 func (p *platform) changeQueryState(sink, statement, state string) {
 	isSent := false
 	p.await(statement+" of "+sink, func(ctx context.Context) error {
-		query, err := p.describeQuery(ctx, sink)
+		query, err := p.cluster.describeQuery(ctx, sink)
 		if err != nil || query["State"] == state {
 			return err
 		}
 		if !isSent {
-			_, err = p.trySQL(ctx, statement+" "+query["ID"]+";")
+			_, err = p.cluster.trySQL(ctx, statement+" "+query["ID"]+";")
 			isSent = err == nil
 		}
 		return errors.Join(err, fmt.Errorf("the query is %v", query))

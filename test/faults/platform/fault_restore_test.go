@@ -77,9 +77,7 @@ func (p *platform) loseCluster() (position int) {
 		}
 		return nil
 	})
-	for _, hook := range p.beforeLoss {
-		hook()
-	}
+	runHooks(p.beforeLoss)
 	p.destroyCluster()
 	p.source.startLoad()
 	return position
@@ -90,17 +88,13 @@ func (p *platform) destroyCluster() {
 	for _, n := range p.cluster.nodes {
 		p.cluster.replaceDisk(n)
 	}
-	for _, hook := range p.afterLoss {
-		hook()
-	}
+	runHooks(p.afterLoss)
 }
 
 func (p *platform) restoreCluster(from point) {
 	p.logf("restoring %s", from.ID)
 	p.cluster.restore(from, "--force") // The flag only saves the wait for signs of the old cluster.
-	for _, hook := range p.afterRestore {
-		hook()
-	}
+	runHooks(p.afterRestore)
 }
 
 // restore starts the nodes from a restore point, and checks that they report it.

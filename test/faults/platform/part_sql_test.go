@@ -83,7 +83,7 @@ func startWindow(p *platform) {
 func (p *platform) watchQuery(sink string) {
 	p.queries = append(p.queries, sink)
 	p.addStatus("query "+sink, func(ctx context.Context) error {
-		query, err := p.describeQuery(ctx, sink)
+		query, err := p.cluster.describeQuery(ctx, sink)
 		if err == nil && (query["State"] != "RUNNING" || query["Late"] != "0" || query["Failed"] != "0") {
 			return fmt.Errorf("it is not running, or has skipped rows: %v", query)
 		}
@@ -92,8 +92,8 @@ func (p *platform) watchQuery(sink string) {
 }
 
 // describeQuery returns the row of SHOW QUERIES for the query that writes a stream or a table.
-func (p *platform) describeQuery(ctx context.Context, sink string) (map[string]string, error) {
-	queries, err := p.trySQL(ctx, "SHOW QUERIES;")
+func (c *cluster) describeQuery(ctx context.Context, sink string) (map[string]string, error) {
+	queries, err := c.trySQL(ctx, "SHOW QUERIES;")
 	for _, query := range queries {
 		if query["Sink"] == sink {
 			return query, nil
@@ -107,12 +107,12 @@ func (p *platform) sql(format string, args ...any) {
 	p.t.Helper()
 	p.await("a SQL statement", func(ctx context.Context) error {
 		session := fmt.Sprintf("SET 'commit.interval.ms'='%d';", p.commitInterval.Milliseconds())
-		_, err := p.trySQL(ctx, session+fmt.Sprintf(format, args...))
+		_, err := p.cluster.trySQL(ctx, session+fmt.Sprintf(format, args...))
 		return err
 	})
 }
 
-func (p *platform) trySQL(ctx context.Context, statements string) ([]map[string]string, error) {
-	httpClient, url := p.cluster.httpClient(analystUser)
+func (c *cluster) trySQL(ctx context.Context, statements string) ([]map[string]string, error) {
+	httpClient, url := c.httpClient(analystUser)
 	return moldau.NewSQLAt(url, httpClient).Execute(ctx, statements)
 }

@@ -40,6 +40,7 @@ func allParts() []part {
 		{name: "mirror-all-topics", needs: []string{"mirror"}, start: mirrorAllTopics},
 		{name: "doctor", start: watchDoctor},
 		{name: "overviews", start: watchOverviews},
+		{name: "failover", prepare: addFailover},
 	}
 }
 

@@ -57,7 +57,11 @@ func TestOutputsEqualBatchResultsDespiteFaults(t *testing.T) {
 			for i, f := range planned {
 				p.inject(i, f)
 			}
+			runHooks(p.afterFaults)
 			p.check()
+			if !t.Failed() {
+				runHooks(p.afterCheck)
+			}
 		})
 	}
 }
@@ -104,6 +108,8 @@ type platform struct {
 	statuses []status
 	// The hooks of a restore run when the cluster is about to be lost, when it is lost, and when the new one is ready.
 	beforeLoss, afterLoss, afterRestore []func()
+	// These hooks run after the last fault, and after a successful check of the outputs.
+	afterFaults, afterCheck []func()
 	// losses are the changes that restores have reported as lost.
 	losses []span
 }
@@ -136,6 +142,12 @@ func newPlatform(t *testing.T, seed int, planned []fault) *platform {
 			seed, *faultsPerSeed, *faultNames, *partNames, *partitions, *usesS3)
 	})
 	return p
+}
+
+func runHooks(hooks []func()) {
+	for _, hook := range hooks {
+		hook()
+	}
 }
 
 // newRandom returns one of the independent random sequences of a seed.

@@ -13,6 +13,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
 )
 
 // Metadata returns the brokers and the requested topics. If auto-creation is allowed, missing topics that are requested
@@ -39,12 +40,27 @@ func (h *Handlers) Metadata(
 	d := describer{image: h.Image(), rc: rc, version: req.Version, operations: req.IncludeTopicAuthorizedOperations}
 	d.forbidden = h.createMissing(rc, req, d.image)
 	resp.Topics = d.topics(req)
+	if extension.Has(&req.UnknownTags, extension.StoreTag) {
+		addMirrorNames(d.image, resp.Topics)
+	}
 	resp.Brokers, resp.ControllerID = d.brokers()
 	resp.ClusterID = &h.ClusterID
 	if req.IncludeClusterAuthorizedOperations {
 		resp.AuthorizedOperations = rc.AuthorizedOperations(request.Cluster)
 	}
 	return resp, nil
+}
+
+// addMirrorNames adds the name of its mirror to each read-only topic, for the services that store their state in it.
+func addMirrorNames(image *metadata.Image, topics []kmsg.MetadataResponseTopic) {
+	for i, t := range topics {
+		if t.ErrorCode != 0 {
+			continue
+		}
+		if mirrored := image.MirroredTopic(*t.Topic); mirrored.State.IsReadOnly() {
+			extension.PutJSON(&topics[i].UnknownTags, extension.StoreTag, mirrored.Mirror)
+		}
+	}
 }
 
 // leadsRequested reports whether the broker leads a partition of a requested topic.

@@ -23,7 +23,10 @@ import (
 // State holds the definitions at one offset of their topic. A published State and its objects are immutable.
 type State struct {
 	// Offset is the offset of the next record to apply.
-	Offset   int64
+	Offset int64
+	// Mirror names the mirror that makes the definitions read-only, or is empty. All queries are then paused, and their
+	// groups and topics must not be changed.
+	Mirror   string
 	Sources  map[string]*Source
 	Types    map[string]*Type
 	Queries  map[string]*Query
@@ -112,7 +115,7 @@ func NewState() *State {
 // address in two states has not changed.
 func (s *State) Clone() *State {
 	return &State{
-		s.Offset, maps.Clone(s.Sources), maps.Clone(s.Types), maps.Clone(s.Queries), maps.Clone(s.Cleanups),
+		s.Offset, s.Mirror, maps.Clone(s.Sources), maps.Clone(s.Types), maps.Clone(s.Queries), maps.Clone(s.Cleanups),
 		maps.Clone(s.sizes),
 	}
 }

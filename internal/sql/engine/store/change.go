@@ -103,6 +103,12 @@ func (c *change) decideAtEnd(ctx context.Context) error {
 	}
 	var decided []definitions.Record
 	c.decidedIn, c.records = state, nil
+	if mirror := state.Mirror; mirror != "" { // The decision must not run, because it could create topics.
+		c.rejection = types.ErrInvalid.Errorf("the SQL definitions are read-only because the mirror %s copies them "+
+			"from another cluster", mirror).
+			WithHint("run the statement there, or run 'moldau mirrors promote %s' first", mirror)
+		return nil
+	}
 	decided, c.rejection = c.decide(state)
 	for _, r := range decided {
 		value, err := r.Encode()

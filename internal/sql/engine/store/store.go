@@ -171,23 +171,23 @@ func (s *Store) read(ctx context.Context, into *snapshot) error {
 	case isMissing && into.topicID == [16]byte{}:
 		return nil
 	case isMissing && time.Since(into.readAt) > deletionDelay:
+		into.origin = client.Origin{}
 		into.reset([16]byte{})
 		return nil
 	case err != nil:
 		return err
 	}
-	// Round(0) selects the wall clock, which also counts the time for which the machine was suspended.
-	if topic.ID != into.topicID || time.Since(into.readAt.Round(0)) > compactionLag {
-		into.reset(topic.ID)
-		if into.origin, err = client.LookupOrigin(ctx, s.config.Client, s.config.Topic); err != nil {
-			return err
-		}
+	if err := s.resetIfOutdated(ctx, topic, into); err != nil {
+		return err
 	}
 	err = s.catchUp(ctx, topic, into)
 	// The engine deletes the queries that disappear from the state. A leader that has been replaced without knowing it
 	// also lacks records, so only a later leader can make the state go back.
 	_, isTruncated := errors.AsType[*fetch.TruncatedError](err)
-	if isTruncated && topic.Leaders[0].Epoch > into.leaderEpoch {
+	if fetch.IsLoss(err) && into.origin.Mirror != "" { // A failback discards records, and no query is running.
+		into.reset(topic.ID)
+		err = s.catchUp(ctx, topic, into)
+	} else if isTruncated && topic.Leaders[0].Epoch > into.leaderEpoch {
 		s.config.Logger.Error("The topic of the SQL definitions has lost records, and is read again from its start",
 			"error", err, "hint", "the cause is a restore or an unclean election; repeat the latest statements")
 		into.reset(topic.ID)
@@ -197,6 +197,26 @@ func (s *Store) read(ctx context.Context, into *snapshot) error {
 	}
 	into.leaderEpoch = topic.Leaders[0].Epoch
 	return err
+}
+
+// resetIfOutdated resets a snapshot that is too old, that belongs to an earlier topic, or whose origin has changed.
+func (s *Store) resetIfOutdated(ctx context.Context, topic *fetch.Topic, into *snapshot) error {
+	// Round(0) selects the wall clock, which also counts the time for which the machine was suspended.
+	isOutdated := topic.ID != into.topicID || time.Since(into.readAt.Round(0)) > compactionLag
+	if !isOutdated && topic.Leaders[0].Epoch <= into.origin.LeaderEpoch() {
+		return nil // The origin changes only with the leader epoch.
+	}
+	origin, err := client.LookupOrigin(ctx, s.config.Client, s.config.Topic)
+	switch {
+	case err != nil:
+		return err
+	case isOutdated || origin.Replaces(into.origin):
+		into.origin = origin
+		into.reset(topic.ID)
+	case origin.LeaderEpoch() > into.origin.LeaderEpoch():
+		into.origin = origin
+	}
+	return nil
 }
 
 // catchUp applies the records after the snapshot's position to a copy of its state.
@@ -225,6 +245,7 @@ func (s *Store) catchUp(ctx context.Context, topic *fetch.Topic, into *snapshot)
 // reset makes the next read start at the beginning of a topic.
 func (s *snapshot) reset(topicID [16]byte) {
 	s.state = definitions.NewState()
+	s.state.Mirror = s.origin.Mirror
 	s.topicID = topicID
 	s.follower = fetch.Follower{}
 }
