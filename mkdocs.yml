@@ -215,6 +215,7 @@ nav:
           - internals/adr/0021-event-time-alignment.md
           - internals/adr/0022-login-tokens.md
           - internals/adr/0023-admission-control.md
+          - internals/adr/0024-mirrors.md
       - File formats:
           - internals/formats/README.md
           - internals/formats/log.md

@@ -36,7 +36,7 @@ func (b *brokerServer) serve(ctx context.Context) error {
 	handlers.Cluster.Logs = b.logs
 	handlers.Cluster.Cleaner = b.cleaner.Load()
 	handlers.Cluster.Scrubber = b.scrubber.Load()
-	mirrorHandlers := &mirrors.Handlers{Mirrors: b.mirrors, Image: b.replicas.Image, Audit: s.audit}
+	mirrorHandlers := &mirrors.Handlers{Mirrors: b.mirrors, Image: b.replicas.Image, Audit: s.audit.RecordCall}
 	if s.authorizer != nil {
 		mirrorHandlers.Image = s.authorizer.Image
 	}

@@ -17,7 +17,8 @@ func (b *brokerServer) startMirrors() {
 	s := b.shared
 	var files connect.Files
 	for path := range strings.SplitSeq(s.static.Broker.HTTP.Connect.Properties["moldau.connect.allowed.paths"], ",") {
-		if path = strings.TrimSpace(path); path != "" {
+		path = strings.TrimSpace(path)
+		if path != "" {
 			files = append(files, path)
 		}
 	}

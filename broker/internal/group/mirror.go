@@ -90,7 +90,8 @@ func (s *Shard) rewriteOffsets(
 	var topic *metadata.Topic
 	for _, o := range offsets {
 		if topic == nil || topic.ID != o.TopicID {
-			if topic = image.TopicByID(o.TopicID); topic == nil {
+			topic = image.TopicByID(o.TopicID)
+			if topic == nil {
 				return result{}, kerr.UnknownTopicID
 			}
 			e.topic, e.isInUse = image.MirroredTopic(topic.Name), g != nil && g.size() > 0 && g.subscribed(topic.Name)

@@ -158,7 +158,8 @@ func (l leader) compareEpochs(ctx context.Context, probes []*probe) (moved []*pr
 	topics := map[string][]kmsg.OffsetForLeaderEpochRequestTopicPartition{}
 	probes = selectProbes(probes, func(p *probe) bool {
 		epoch, ok := p.log.EpochForOffset(p.common - 1)
-		if ok = ok && p.route.epoch >= 0 && p.common > p.start; ok {
+		ok = ok && p.route.epoch >= 0 && p.common > p.start
+		if ok {
 			topics[p.tp.Topic] = append(topics[p.tp.Topic], kmsg.OffsetForLeaderEpochRequestTopicPartition{
 				Partition: p.tp.Partition, CurrentLeaderEpoch: int32(p.route.epoch),
 				LeaderEpoch: int32(min(epoch, p.route.epoch)),
@@ -192,7 +193,8 @@ func (l leader) compareEpochs(ctx context.Context, probes []*probe) (moved []*pr
 
 // limitToEpoch applies the source's end of an epoch, and reports whether common has moved to an earlier epoch.
 func (p *probe) limitToEpoch(got *kmsg.OffsetForLeaderEpochResponseTopicPartition) bool {
-	if p.err = sourceError(got.ErrorCode); p.err != nil || got.LeaderEpoch < 0 || got.EndOffset < 0 {
+	p.err = sourceError(got.ErrorCode)
+	if p.err != nil || got.LeaderEpoch < 0 || got.EndOffset < 0 {
 		return false
 	}
 	before, _ := p.log.EpochForOffset(p.common - 1)
@@ -294,7 +296,8 @@ func (l leader) read(
 		}
 		if resp, _ := l.ask(ctx, req, probes); resp != nil {
 			index.each(resp.(*kmsg.FetchResponse), func(p *probe, got *kmsg.FetchResponseTopicPartition) {
-				if p.err = sourceError(got.ErrorCode); p.err == nil && len(got.RecordBatches) >= record.HeaderSize {
+				p.err = sourceError(got.ErrorCode)
+				if p.err == nil && len(got.RecordBatches) >= record.HeaderSize {
 					done[p] = true
 					visit(p, got)
 				}

@@ -191,7 +191,8 @@ func (c *readinessCheck) checkCommits(ctx context.Context) error {
 		}
 	}
 	slices.Sort(req.ProducerIDFilters)
-	if req.ProducerIDFilters = slices.Compact(req.ProducerIDFilters); len(req.ProducerIDFilters) == 0 {
+	req.ProducerIDFilters = slices.Compact(req.ProducerIDFilters)
+	if len(req.ProducerIDFilters) == 0 {
 		return nil
 	}
 	versions, err := kmsg.NewPtrApiVersionsRequest().RequestWith(ctx, c.source.client)
@@ -230,7 +231,7 @@ func (c *readinessCheck) checkGroups(ctx context.Context, groups []sourceGroup) 
 	var active []*client.Group
 	for _, g := range groups {
 		name, offsets := g.Group.Group, relevantOffsets(g)
-		if len(offsets) > 0 && g.State != "Empty" {
+		if g.State != "Empty" && g.ProtocolType != "connect" {
 			active = append(active, g.Group)
 		}
 		isSame := slices.EqualFunc(offsets, before[name], func(a, b kadm.Offset) bool { return a.At == b.At })
@@ -250,7 +251,8 @@ func (c *readinessCheck) checkGroups(ctx context.Context, groups []sourceGroup) 
 			topics = slices.AppendSeq(topics, maps.Keys(m.Assigned))
 		}
 		// The members of a group have no partitions during a rebalance.
-		if len(g.Members) > 0 && (len(topics) == 0 || slices.ContainsFunc(topics, isRelevant)) {
+		mayBeRebalancing := len(g.Members) > 0 && len(topics) == 0 && len(before[g.Group]) > 0
+		if mayBeRebalancing || slices.ContainsFunc(topics, isRelevant) {
 			c.Consumers = limitList(append(c.Consumers, mirrortag.Problem{
 				Group: g.Group, Message: "the group " + g.Group + " still has members in the source",
 				Hint: "stop its consumers, so that they commit their last offsets",

@@ -43,7 +43,7 @@ type sourceGroup struct {
 	err     error
 }
 
-// readGroups returns the selected groups that have offsets, sorted by name.
+// readGroups returns the selected groups that have offsets or members, sorted by name.
 func (s *syncer) readGroups(ctx context.Context) (groups []sourceGroup, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*sourceTimeout)
 	defer cancel()
@@ -66,7 +66,7 @@ func (s *syncer) readGroups(ctx context.Context) (groups []sourceGroup, _ error)
 				g.err = o.Err
 			}
 		}
-		if g.err != nil || len(g.offsets) > 0 {
+		if g.err != nil || len(g.offsets) > 0 || g.State != "Empty" {
 			groups = append(groups, g)
 		}
 	}

@@ -13,7 +13,6 @@ import (
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/mirror"
-	"moldau.dev/moldau/broker/internal/security/audit"
 	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
@@ -24,7 +23,8 @@ type Handlers struct {
 	Mirrors *mirror.Service
 	// Image returns metadata whose ACLs are enforced.
 	Image func() *metadata.Image
-	Audit *audit.Trail
+	// Audit records the changes that a call has requested, and its result.
+	Audit func(rc *request.Context, method string, details []string, err error)
 }
 
 // Calls returns the calls of clients and of other brokers.
@@ -57,7 +57,7 @@ func auditedCall[Args any](
 	return cluster.HandleStoreCall(method, func(ctx context.Context, rc *request.Context, args Args) (struct{}, error) {
 		var err error
 		rc.Wait(func() { _, err = run(ctx, args) })
-		h.Audit.RecordCall(rc, method.Name, details(args), err)
+		h.Audit(rc, method.Name, details(args), err)
 		return struct{}{}, err
 	})
 }
@@ -187,7 +187,7 @@ func (h *Handlers) stop(ctx context.Context, rc *request.Context, args mirrortag
 		// A call with an unknown topic has no effect, whatever its error says.
 		image := h.Image()
 		if err == nil || !slices.ContainsFunc(args.Topics, func(name string) bool { return image.Topic(name) == nil }) {
-			h.Audit.RecordCall(rc, mirrortag.Stop.Name, describeSelection(args), err)
+			h.Audit(rc, mirrortag.Stop.Name, describeSelection(args), err)
 		}
 	}
 	return struct{}{}, err

@@ -108,7 +108,8 @@ func (f Filter) Compile() (func(name string) bool, error) {
 func compileAny(patterns []string) (all *regexp.Regexp, _ error) {
 	var text []byte
 	for _, pattern := range patterns {
-		if text = fmt.Appendf(text, "|(?:%s)", pattern); len(text) > maxFilterSize {
+		text = fmt.Appendf(text, "|(?:%s)", pattern)
+		if len(text) > maxFilterSize {
 			return nil, fmt.Errorf("the patterns are longer than %d bytes", maxFilterSize)
 		}
 		if _, err := regexp.Compile(pattern); err != nil {
