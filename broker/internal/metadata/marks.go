@@ -51,6 +51,28 @@ func (im *Image) readMark(name string, value any) bool {
 	return ok
 }
 
+// Apache Kafka's controller exits if the name of a broker resource is not a number. A document therefore has its own
+// resource only in memory. The config "0" of "-1:mirror:east" is encoded as the mark "moldau.document:0:mirror:east".
+const documentResourcePrefix, documentMarkPrefix = "-1:", "moldau.document:"
+
+// documentToMark returns the form in which a part of a document is encoded. It returns other records unchanged.
+func documentToMark(r ConfigRecord) ConfigRecord {
+	document, ok := strings.CutPrefix(r.ResourceName, documentResourcePrefix)
+	if ok && r.ResourceType == ResourceBroker && !strings.Contains(r.Name, ":") {
+		r.ResourceName, r.Name = markResource.Name, documentMarkPrefix+r.Name+":"+document
+	}
+	return r
+}
+
+// markToDocument is the inverse of documentToMark.
+func markToDocument(r ConfigRecord) ConfigRecord {
+	rest, hasPrefix := strings.CutPrefix(r.Name, documentMarkPrefix)
+	if part, document, ok := strings.Cut(rest, ":"); ok && hasPrefix && r.IsMark() {
+		r.ResourceName, r.Name = documentResourcePrefix+document, part
+	}
+	return r
+}
+
 // nodeMarks is the common prefix of a kind of mark that each node can have.
 type nodeMarks string
 

@@ -23,9 +23,13 @@ func (*ConfigRecord) WireVersion() int16 { return 0 }
 
 func (r *ConfigRecord) code(c *codec) {
 	c.Int8((*int8)(&r.ResourceType))
-	c.String(&r.ResourceName)
-	c.String(&r.Name)
-	c.NullableString(&r.Value)
+	stored := documentToMark(*r)
+	c.String(&stored.ResourceName)
+	c.String(&stored.Name)
+	c.NullableString(&stored.Value)
+	if c.Decoding() {
+		*r = markToDocument(stored)
+	}
 	c.Tags()
 }
 
