@@ -53,6 +53,7 @@ func (s *syncer) readGroups(ctx context.Context) (groups []sourceGroup, _ error)
 	}
 	maps.DeleteFunc(listed, func(name string, _ *client.Group) bool { return name == "" || !s.selectsGroup(name) })
 	progress := client.FetchProgress(ctx, s.source.client, slices.Collect(maps.Values(listed))...)
+	s.source.advanceShareGroups(ctx, listed, progress)
 	for _, name := range slices.Sorted(maps.Keys(listed)) {
 		p, ok := progress[name]
 		g := sourceGroup{Group: listed[name], err: p.Err}
