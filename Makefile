@@ -247,8 +247,8 @@ $(JARS): test/harness/apachekafka/pom.xml test/harness/apachekafka/tools/pom.xml
 	mvn -q -B -f $(word 2,$^) dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/$(dir $(JARS))tools
 	@touch $(JARS)
 
-exchange: build $(NEEDJARS) ## move data directories between Apache Kafka and Moldau (needs Java 17 and Maven)
-	$(WITHJARS) $(E2E) -timeout 20m ./test/interop/exchange $(BINARY)
+exchange: build $(NEEDJARS) bin/clients/python/complete ## move data directories and applications between Apache Kafka and Moldau (needs Java 17, Maven and Python 3)
+	$(WITHJARS) $(E2E) -timeout 20m ./test/interop/exchange $(BINARY) -python $(CURDIR)/bin/clients/python/bin/python
 
 mixed: build $(NEEDJARS) ## run mixed clusters and migrate them in both directions under load (needs Java 17 and Maven)
 	$(WITHJARS) $(E2E) -timeout 40m ./test/interop/mixed $(BINARY)
@@ -275,7 +275,13 @@ schemas: build $(NEEDJARS) ## test the schema registry against Apache Avro, on A
 BENCH_NEEDS := $(if $(filter scale -all,$(BENCH)),bin/moldau-$(SCALE_BASELINE)) \
   $(if $(filter streams -all,$(BENCH)),bin/streams/complete) \
   $(if $(filter connect -all,$(BENCH)),$(ALL_SERVERS) bin/connect/debezium/complete) \
+  $(if $(filter mirror -all,$(BENCH)),bin/mirrormaker/complete) \
   $(if $(filter frozen -all,$(BENCH)),bin/clients/python/complete)
+
+bin/mirrormaker/complete: test/perf/pom.xml
+	rm -rf $(@D)
+	mvn -q -B -f $< dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/$(@D)
+	@touch $@
 
 bin/clients/python/complete: test/interop/clients/python/requirements.txt
 	test/interop/clients/run install python
@@ -429,7 +435,8 @@ kafka-tests: build $(KAFKA_ADAPTERS) ## run Apache Kafka's own integration tests
 kafka-tests-quick: ## run a selection of Apache Kafka's integration tests (Linux, iproute2, Java 17, Maven; 5 minutes)
 	$(MAKE) kafka-tests TESTS='-parallel 1 @$(KAFKA_TESTS)/quick.txt'
 
-ci-downloads: $(KAFKA_JARS) $(NEEDJARS) $(DATABASES) $(SQL_CLIENTS) bin/streams/complete bin/docs-venv/complete
+ci-downloads: $(KAFKA_JARS) $(NEEDJARS) $(DATABASES) $(SQL_CLIENTS) bin/streams/complete bin/docs-venv/complete \
+  bin/clients/python/complete
 	cd tools && $(GO) mod download
 
 sql-conformance: ## run ksqlDB's query validation tests in the directory KSQL_TESTS; writes docs/internals/ksqldb-comparison.md

@@ -143,6 +143,7 @@ nav:
   - Performance:
       - performance.md
       - scale.md
+      - mirror-performance.md
   - Reference:
       - reference/commands.md
       - reference/kafka-scripts.md

@@ -34,6 +34,7 @@ type options struct {
 	tables                     tableOptions
 	connect                    connectOptions
 	streams                    streamsOptions
+	mirror                     mirrorOptions
 	sql                        sqlOptions
 	scale                      scaleOptions
 	frozen                     frozenOptions
@@ -142,6 +143,7 @@ func parse(args []string) (options, error) {
 	o.tables.addFlags(flags)
 	o.connect.addFlags(flags)
 	o.streams.addFlags(flags)
+	o.mirror.addFlags(flags)
 	o.sql.addFlags(flags)
 	o.scale.addFlags(flags)
 	o.frozen.addFlags(flags)

@@ -48,6 +48,7 @@ func renderPages(root, results string) (map[string]string, error) {
 	}
 	for _, name := range []string{
 		"README.md", "docs/performance.md", "docs/scale.md", "docs/internals/performance-targets.md",
+		"docs/mirror-performance.md",
 	} {
 		var b strings.Builder
 		if err := parsed.ExecuteTemplate(&b, filepath.Base(name)+".tmpl", p); err != nil {
@@ -160,6 +161,16 @@ func (p *pages) Targets() string {
 		}
 	}
 	return fmt.Sprintf("%d of %d targets are met.\n\n%s", met, len(all), formatTargets(all))
+}
+
+// GroupTargets returns the part of the table of targets that belongs to one benchmark group.
+func (p *pages) GroupTargets(group string) string { return formatTargets(p.groupOutcomes(group)) }
+
+// GroupRuns returns the runs that GroupTargets uses, oldest first.
+func (p *pages) GroupRuns(group string) []usedRun { return p.runsOf(p.groupOutcomes(group)) }
+
+func (p *pages) groupOutcomes(group string) []outcome {
+	return slices.DeleteFunc(outcomes(targetRows, p.runs), func(o outcome) bool { return o.row.group != group })
 }
 
 // usedRun is a run from which a page takes results.

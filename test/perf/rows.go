@@ -36,6 +36,7 @@ const (
 	groupConnect      = "connect"
 	groupStreams      = "streams"
 	groupSQL          = "sql"
+	groupMirror       = "mirror"
 	groupBackground   = "background"
 	groupPerfTest     = "perf-test"
 )
@@ -472,6 +473,13 @@ var targetRows = append([]row{
 	{
 		groupClients, "clients-join", "10,000 groups with 50,000 connections: time until all are stable", "s",
 		target{atMost: 60},
+	},
+	{groupMirror, "mirror-cpu", "Mirror: CPU per GB, against MirrorMaker 2 and its broker", "s/GB", target{speedup: 5}},
+	{groupMirror, "mirror-lag-p99", "Mirror, 50 ms round trip: p99 lag at 10,000 records/s", "ms", target{atMost: 200}},
+	{groupMirror, "mirror-catch-up", "Mirror, 50 ms round trip: catching up", "MB/s", target{atLeast: 100}},
+	{
+		groupMirror, "mirror-failover", "Mirror of 1,000 partitions and 100 groups: failover until writes succeed", "s",
+		target{atMost: 3},
 	},
 }, workloadRows()...)
 

@@ -293,18 +293,23 @@ func (c *largeCluster) get(path string) step {
 }
 
 func download(ctx context.Context, url string) error {
+	_, err := readURL(ctx, url)
+	return err
+}
+
+func readURL(ctx context.Context, url string) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer func() { _ = resp.Body.Close() }()
 	body, err := io.ReadAll(resp.Body)
 	if err == nil && resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("GET %s: %s: %.500s", url, resp.Status, body)
+		return nil, fmt.Errorf("GET %s: %s: %.500s", url, resp.Status, body)
 	}
-	return err
+	return body, err
 }

@@ -17,7 +17,7 @@ import (
 	"moldau.dev/moldau/test/harness/apachekafka"
 )
 
-// roundTimeout limits one round of a benchmark of Connect or of stream processing.
+// roundTimeout limits one round of a benchmark of Connect, of mirrors or of stream processing.
 const roundTimeout = 15 * time.Minute
 
 // suite is the state of one benchmark run.
@@ -113,6 +113,7 @@ func (s *suite) run(ctx context.Context) error {
 		{groupConnect, s.measureConnect},
 		{groupStreams, s.measureStreams},
 		{groupSQL, s.measureSQL},
+		{groupMirror, s.measureMirrors},
 		{groupBackground, s.measureBackground},
 		{groupMembers, s.measureGroupRestart},
 		{groupConsuming, s.measureGroups},

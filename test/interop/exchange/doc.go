@@ -5,6 +5,9 @@
 //
 // Another test exchanges a log directory together with its tier, which Kafka's LocalTieredStorage keeps in a directory.
 //
+// The mirror test moves Java and librdkafka applications from Kafka to Moldau with `moldau mirrors promote`, and then
+// starts Kafka on the promoted data directory. It also needs Python with the package confluent-kafka.
+//
 // The tests need Java and Apache Kafka's jars (see package apachekafka) and skip themselves without them. `make
 // exchange` downloads the jars and runs the tests.
 package exchange
