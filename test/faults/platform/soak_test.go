@@ -186,7 +186,7 @@ func (s *soak) shortenCycles(ctx context.Context, c *cluster) error {
 
 // visit sends the requests of a dashboard, each on a new connection.
 func (s *soak) visit(ctx context.Context) error {
-	_, queryErr := s.trySQL(ctx, "SHOW QUERIES; SELECT * FROM revenue WHERE region = 'region-1';"+
+	_, queryErr := s.cluster.trySQL(ctx, "SHOW QUERIES; SELECT * FROM revenue WHERE region = 'region-1';"+
 		"SELECT * FROM customers WHERE id = 1;")
 	_, explainErr := s.connectorNamed(captureConnector).explain(ctx)
 	return errors.Join(queryErr, explainErr, s.cluster.get(ctx, "/registry/subjects", nil))
