@@ -133,6 +133,16 @@ func (h *Transactions) Read(r *kgo.Record) error {
 	return nil
 }
 
+// CommittedBy returns the name of the transaction that wrote r, or "" unless that is known to be committed.
+func (h *Transactions) CommittedBy(r *kgo.Record) string {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if w := h.writes[string(r.Value)]; w != nil && w.txn.state == committed {
+		return w.txn.name
+	}
+	return ""
+}
+
 var errZombie = errors.New("zombie")
 
 // markVisible marks the transaction as committed because a consumer has seen part of it. It returns an error if no

@@ -10,7 +10,6 @@ import (
 	"path"
 	"slices"
 	"strings"
-	"testing/synctest"
 	"time"
 
 	"moldau.dev/moldau/broker/internal/metadata"
@@ -86,11 +85,16 @@ func (c *cluster) recordSuccess(client string) { c.successes.Store(client, time.
 func (c *cluster) watchInvariants() {
 	checker, checked := sim.NewChecker(), map[*machine]*metadata.Image{}
 	for round := 0; pause(c.ctx, 47*time.Millisecond); round++ {
-		synctest.Wait()
+		c.settle()
+		if c.discarding.Load() {
+			checker = sim.NewChecker()
+			c.catalog.forgetStarts()
+			continue
+		}
 		if c.tier.enabled && round%4 == 0 {
 			c.check(c.checkTier())
 		}
-		if check := c.tableInvariant.Load(); check != nil && round%16 == 0 {
+		if check := c.contentInvariant.Load(); check != nil && round%16 == 0 {
 			c.check((*check)(c))
 		}
 		for _, m := range c.machines {

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -24,16 +25,50 @@ import (
 	"moldau.dev/moldau/test/harness/history"
 )
 
-// cluster holds the machines, the clients and the network of one simulation run. It is safe for concurrent use.
-type cluster struct {
-	layout
+// world holds what the clusters of one simulation run share. It is safe for concurrent use.
+type world struct {
 	t *testing.T
 	// ctx is canceled when the simulation detects the first invariant violation.
-	ctx    context.Context
-	cancel context.CancelFunc
+	ctx     context.Context
+	cancel  context.CancelFunc
+	log     slog.Handler
+	network *network
+	running sync.WaitGroup
+	// settling is a semaphore, because only one goroutine at a time may call synctest.Wait.
+	settling chan struct{}
+}
+
+// newWorld must be called inside a synctest bubble.
+func newWorld(t *testing.T, latency time.Duration) *world {
+	t.Helper()
+	var log bytes.Buffer
+	w := &world{
+		t: t, log: slog.NewTextHandler(&log, nil), network: newNetwork(latency), settling: make(chan struct{}, 1),
+	}
+	w.ctx, w.cancel = context.WithCancel(t.Context())
+	t.Cleanup(func() {
+		w.running.Wait()
+		time.Sleep(time.Minute) // Let the sleeping goroutines of closed clients finish before the synctest bubble ends.
+		if t.Failed() {
+			t.Log(&log)
+		}
+	})
+	return w
+}
+
+// settle returns when all other goroutines are blocked.
+func (w *world) settle() {
+	w.settling <- struct{}{}
+	synctest.Wait()
+	<-w.settling
+}
+
+// cluster holds the machines and the clients of one cluster. It is safe for concurrent use.
+type cluster struct {
+	*world
+	layout
 	logger *slog.Logger
 
-	network                        *network
 	machines, brokers, controllers []*machine
 	// clientHosts has two hosts, so that there can be clients on both sides of a network partition.
 	clientHosts []*simnet.Host
@@ -48,44 +83,43 @@ type cluster struct {
 	// bucket and catalog stay empty unless the layout has a tier.
 	bucket  *bucket
 	catalog *catalog
-	// tableInvariant is the invariant of the compacted topic. It is nil unless that workload runs with a tier.
-	tableInvariant atomic.Pointer[condition]
+	// contentInvariant, if not nil, is an invariant that reads whole logs, and is therefore checked less often.
+	contentInvariant atomic.Pointer[condition]
 	// clockError is the offset, in nanoseconds, that producers add to record timestamps.
 	clockError atomic.Int64
 	// successes maps each client's name to the time of its last successful operation.
 	successes sync.Map
-	running   sync.WaitGroup
+	// discarding is set while a failback may remove committed records.
+	discarding atomic.Bool
 }
 
 // newCluster creates the machines but does not start the nodes. It must be called inside a synctest bubble.
 func newCluster(t *testing.T, l layout) *cluster {
 	t.Helper()
-	var log bytes.Buffer
+	return newWorld(t, l.latency).addCluster(l)
+}
+
+func (w *world) addCluster(l layout) *cluster {
 	c := &cluster{
 		layout:       l,
-		t:            t,
-		logger:       slog.New(slog.NewTextHandler(&log, nil)),
-		network:      newNetwork(l.latency),
+		world:        w,
+		logger:       slog.New(w.log),
 		ledger:       history.NewLedger(),
 		table:        history.NewTable(compactedTopic, time.Second),
 		transactions: history.NewTransactions(paymentsTopic, balancesTopic),
 		bucket:       &bucket{Store: memstore.New(), faults: map[*storeFault]bool{}},
 		catalog:      newCatalog(),
 	}
-	c.ctx, c.cancel = context.WithCancel(t.Context())
+	if l.name != "" {
+		c.logger = c.logger.With("cluster", l.name)
+	}
+	c.logEvent("layout %+v", l)
 	time.AfterFunc(15*time.Minute, func() { c.check(errors.New("no progress: the simulation run does not finish")) })
-	t.Cleanup(func() {
-		c.running.Wait()
-		time.Sleep(time.Minute) // Let the sleeping goroutines of closed clients finish before the synctest bubble ends.
-		if t.Failed() {
-			t.Logf("%+v\n%s", l, &log)
-		}
-	})
 	for i, role := range l.roles {
 		m := &machine{
 			cluster:      c,
 			id:           kafka.NodeID(i + 1),
-			host:         c.network.add(fmt.Sprint("node", i+1)),
+			host:         c.network.add(fmt.Sprint(l.name, "node", i+1)),
 			isBroker:     role != 'c',
 			isController: role != 'b',
 		}
@@ -100,7 +134,7 @@ func newCluster(t *testing.T, l layout) *cluster {
 	for _, m := range c.machines {
 		m.insertDisk()
 	}
-	c.clientHosts = []*simnet.Host{c.network.add("client1"), c.network.add("client2")}
+	c.clientHosts = []*simnet.Host{c.network.add(l.name + "client1"), c.network.add(l.name + "client2")}
 	out, _ := c.network.boundaryLinks(c.clientHosts...)
 	// Add latency to the client connections. Otherwise a client that retries in a tight loop would keep the
 	// testing/synctest clock from advancing.
@@ -125,19 +159,22 @@ func (c *cluster) boot(machines ...*machine) {
 	}
 }
 
-// client returns a client on the given client host. The client is closed when the cluster stops.
-func (c *cluster) client(host int, opts ...kgo.Opt) *kgo.Client {
-	var addresses []string
+func (c *cluster) brokerAddresses() (addresses []string) {
 	for _, m := range c.brokers {
 		addresses = append(addresses, fmt.Sprintf("%v:9092", m))
 	}
+	return addresses
+}
+
+// client returns a client on the given client host. The client is closed when the cluster stops.
+func (c *cluster) client(host int, opts ...kgo.Opt) *kgo.Client {
 	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
 		return c.clientHosts[host].DialContext(ctx, network, address)
 	}
 	cl, err := kgo.NewClient(append([]kgo.Opt{
-		kgo.WithContext(c.ctx), kgo.SeedBrokers(addresses...), kgo.Dialer(dial), kgo.AlwaysRetryEOF(),
+		kgo.WithContext(c.ctx), kgo.SeedBrokers(c.brokerAddresses()...), kgo.Dialer(dial), kgo.AlwaysRetryEOF(),
 		kgo.DisableClientMetrics(),
 		kgo.MetadataMinAge(250 * time.Millisecond), kgo.MetadataMaxAge(5 * time.Second),
 		kgo.RequestTimeoutOverhead(2 * time.Second),

@@ -45,7 +45,7 @@ func compactedRecords(l *load) func() error {
 	}, func(context.Context) { l.recordSuccess(consumer) })
 	l.reread(compactedTopic, func() func(*kgo.Record) error { return table.CheckRecord })
 	if l.tier.enabled {
-		l.tableInvariant.Store(new(condition(func(c *cluster) error { return c.checkNoStaleValue(table) })))
+		l.contentInvariant.Store(new(condition(func(c *cluster) error { return c.checkNoStaleValue(table) })))
 	}
 	return func() error {
 		// Wait an extra minute for compaction, because the log cleaner skips a log for that long after an error.

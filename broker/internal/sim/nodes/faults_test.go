@@ -85,16 +85,20 @@ func faults(l layout) []fault {
 	return append(all, fault{"power failure", losesData, (*injection).powerFailure})
 }
 
-// injectRound injects up to four randomly chosen faults that overlap in time. It may return before the cluster has
-// recovered from them.
-func (c *cluster) injectRound(rng sim.RNG, choices []fault) {
-	var chosen []fault
-	var total severity
+// chooseFaults returns up to four faults that may overlap in time, and their highest severity.
+func chooseFaults(rng sim.RNG, choices []fault) (chosen []fault, total severity) {
 	for range 1 + rng.IntN(4) {
 		if f := sim.Pick(rng, choices...); total+f.severity <= losesData {
 			chosen, total = append(chosen, f), max(total, f.severity)
 		}
 	}
+	return chosen, total
+}
+
+// injectRound injects up to four randomly chosen faults that overlap in time. It may return before the cluster has
+// recovered from them.
+func (c *cluster) injectRound(rng sim.RNG, choices []fault) {
+	chosen, total := chooseFaults(rng, choices)
 	if total == losesData {
 		c.awaitRecovery()
 	}

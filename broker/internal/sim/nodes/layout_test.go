@@ -19,6 +19,8 @@ const sessionTimeout = 3 * time.Second
 
 // layout describes the topology and configuration of a cluster.
 type layout struct {
+	// name is east or west if the run has two clusters, and is otherwise empty.
+	name string
 	// roles has one letter per node: b for a broker, c for a controller, and x for a combined node.
 	roles string
 	// dynamicQuorum makes the nodes form the cluster from empty disks, and allows voters to change (KIP-853).
@@ -51,9 +53,9 @@ func randomLayout(rng sim.RNG) layout {
 	}
 }
 
-// id returns the cluster ID of a static quorum. A restored cluster needs a new one.
+// id returns the cluster ID of a static quorum. A restored or a second cluster needs another one.
 func (l layout) id() string {
-	if l.tier.restorePoint != "" {
+	if l.tier.restorePoint != "" || l.name == west {
 		return "MoldauSimulation00002A"
 	}
 	return "MoldauSimulation00001A"

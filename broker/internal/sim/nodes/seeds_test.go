@@ -25,17 +25,23 @@ var (
 	// totals accumulates statistics over all simulation runs.
 	totals struct {
 		seeds, faults, flippedBits, records, transactions, objects, restorePoints, restores, time atomic.Int64
+
+		failovers, promotions, savedRecords, partialTransactions atomic.Int64
 	}
 )
 
 func TestMain(m *testing.M) {
 	flag.Var(&seeds, "seeds", "a single seed, or a range as first:end")
+	flag.Var(&mirrorSeeds, "mirror-seeds", "like -seeds, for the simulation of two clusters")
 	m.Run()
 	fmt.Printf("nodes: %d seeds passed: %d faults, %d flipped bits, %d acknowledged records, "+
 		"%d committed transactions, %d uploaded objects, %d restore points, %d restores, %v of simulated time\n",
 		totals.seeds.Load(), totals.faults.Load(), totals.flippedBits.Load(), totals.records.Load(),
 		totals.transactions.Load(), totals.objects.Load(), totals.restorePoints.Load(), totals.restores.Load(),
 		time.Duration(totals.time.Load()).Round(time.Second))
+	fmt.Printf("mirrors: %d failovers, %d promotions, %d saved records, %d partial transactions\n",
+		totals.failovers.Load(), totals.promotions.Load(), totals.savedRecords.Load(),
+		totals.partialTransactions.Load())
 }
 
 func TestSeeds(t *testing.T) {

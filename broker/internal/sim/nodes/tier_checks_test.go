@@ -40,6 +40,13 @@ func newCatalog() *catalog {
 	return &catalog{next: map[int32]kafka.Offset{}, starts: map[remotemeta.Partition]kafka.Offset{}}
 }
 
+// forgetStarts allows the log start offsets to decrease.
+func (x *catalog) forgetStarts() {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	clear(x.starts)
+}
+
 // readCatalog calls read with all committed metadata. It returns false and the reason if that is unavailable.
 func (c *cluster) readCatalog(read func(*catalog) error) (available bool, err error) {
 	c.catalog.mu.Lock()
