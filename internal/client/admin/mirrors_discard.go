@@ -87,6 +87,9 @@ func (cl *Client) readDiscards(
 		if err != nil {
 			return nil, err
 		}
+		if saver == nil {
+			topic.OnDeleted = func(fetch.Range) {} // The topic is not frozen yet, so clients can still delete records.
+		}
 		for _, p := range partitions {
 			discard, err := readDiscard(ctx, topic, p, saver)
 			if err != nil {
