@@ -82,16 +82,23 @@ func (r *Replica) MarkerError(err error) error {
 // state Mirroring, and must be above the epochs of the batches. The errors are those of storage.Log.AppendAsFollower.
 func (r *Replica) AppendMirrored(batches []byte, epoch kafka.LeaderEpoch) error {
 	return r.writeMirrored(epoch, func() error {
+		start := r.Log().LogStartOffset()
 		if err := r.alignEmptyLog(batches, epoch); err != nil {
 			return err
 		}
 		return r.writeLog(func(l *storage.Log) error {
 			info, err := l.AppendAsFollower(batches, epoch)
-			if err == nil {
-				r.recordAppend(len(batches), info.FirstOffset, info.LastOffset, false)
-				r.clientBytes.Add(int64(len(batches)))
+			if err != nil {
+				return err
 			}
-			return err
+			r.recordAppend(len(batches), info.FirstOffset, info.LastOffset, false)
+			r.clientBytes.Add(int64(len(batches)))
+			if l.LogStartOffset() >= start {
+				return nil
+			}
+			// The first batch begins with records that the source has deleted. Consumers must not see them.
+			l.SetHighWatermark(start)
+			return l.IncrementLogStartOffset(start)
 		})
 	})
 }
