@@ -213,11 +213,24 @@ func compareReplicas(tp kafka.TopicPartition, leader, follower *machine) error {
 	case !bytes.Equal(got, want):
 		return fmt.Errorf("the leader's %d bytes and the follower's %d bytes from offset %d differ",
 			len(want), len(got), start)
-	case start == 0 && !maps.Equal(original.LastRecords(), replica.LastRecords()):
+	case start == 0 && !leader.cluster.haveSameProducers(original, replica):
 		return fmt.Errorf("the leader knows the producers %v, and the follower %v",
 			original.LastRecords(), replica.LastRecords())
 	}
 	return nil
+}
+
+// haveSameProducers ignores the producer IDs that two clusters may share, because only leaders forget these (ADR 24).
+func (c *cluster) haveSameProducers(a, b *storage.Log) bool {
+	these, those := a.LastRecords(), b.LastRecords()
+	end, hasMirrored := c.image().AmbiguousProducerIDs()
+	for _, id := range slices.AppendSeq(slices.Collect(maps.Keys(these)), maps.Keys(those)) {
+		if hasMirrored && id < end {
+			delete(these, id)
+			delete(those, id)
+		}
+	}
+	return maps.Equal(these, those)
 }
 
 func (m *machine) replica(tp kafka.TopicPartition) (*replica.Replica, error) {

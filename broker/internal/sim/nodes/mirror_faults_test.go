@@ -69,6 +69,7 @@ func (p *pair) planFaults(clusters []*cluster) (plan map[*cluster][]fault, losin
 // duringFaults injects a round of faults into the clusters, and meanwhile repeats an operation until it succeeds. That
 // must happen within recoveryBound after the last fault.
 func (p *pair) duringFaults(name string, operation func(context.Context) error, clusters ...*cluster) {
+	p.standby.must(nil)
 	plan, losing := p.planFaults(clusters)
 	for _, c := range losing {
 		c.await(recovered...)

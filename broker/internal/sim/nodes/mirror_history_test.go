@@ -174,8 +174,9 @@ func (h *mirrorHistory) check(records []*kgo.Record) error {
 	}
 	for _, p := range promises {
 		// The transactors share the keys of one digit. A transaction with an unknown result may have replaced them.
+		isShared := p.partition.Topic == balancesTopic && len(p.key) == 1
 		isReplaced := isCompacted(p.partition.Topic) && last[p.recordKey] != p.recordID ||
-			p.partition.Topic == balancesTopic && len(p.key) == 1 && (p.isCut || c.latest[p.recordKey].offset > p.offset)
+			isShared && (p.isCut || c.latest[p.recordKey].offset > p.offset)
 		if c.has[p.recordID] && p.isCut {
 			return fmt.Errorf("wrong report: %v is after the end that a failover has reported", p.recordID)
 		}

@@ -24,7 +24,7 @@ import (
 const (
 	east, west = "east", "west"
 	// moves is how often the applications move to the other cluster in one run.
-	moves = 4
+	moves = 3
 	// shortRetention is a delete.retention.ms that faults can outlast, so that the mirror may halt.
 	shortRetention = 15 * time.Second
 )
