@@ -92,6 +92,10 @@ func printRestored(env *cmdline.Env, r *restorepoint.Report) error {
 		facts.Add("Aborted transactions", env.Warn(strings.Join(r.AbortedPrepared, ", "))+
 			"; they were part of a two-phase commit, so their applications may have committed")
 	}
+	if len(r.Mirrored) > 0 {
+		facts.Add("No longer mirrored", env.Warn(strings.Join(r.Mirrored, ", "))+
+			"; as after a failover, they are writable and may have transactions only in part")
+	}
 	if r.HasConnectors {
 		facts.Add("Connectors", env.Warn("stopped")+"; start one with 'moldau connectors resume NAME'")
 	}

@@ -208,7 +208,8 @@ func (c *content) retentionRecords(current restorepoint.Retention) (records []me
 // isImported reports whether a config applies to the new cluster. Throttles belong to reassignments of the old one.
 func isImported(r *metadata.ConfigRecord) bool {
 	isThrottle := strings.Contains(r.Name, ".replication.throttled.")
-	return !isThrottle && (r.ResourceType != metadata.ResourceTopic || !isRebuilt(r.ResourceName))
+	return !isThrottle && !r.IsMirroredTopic() &&
+		(r.ResourceType != metadata.ResourceTopic || !isRebuilt(r.ResourceName))
 }
 
 // accessRecords returns the records of the users, ACLs and quotas.
@@ -244,6 +245,9 @@ func (c *content) report(restored *metadata.Image) *restorepoint.Report {
 		r.AbortedPrepared = append(r.AbortedPrepared, t.String())
 	}
 	for t := range c.image.Topics() {
+		if c.image.MirroredTopic(t.Name).State.IsReadOnly() {
+			r.Mirrored = append(r.Mirrored, t.Name)
+		}
 		r.HasQueries = r.HasQueries || strings.HasPrefix(t.Name, kafka.SQLPrefix)
 		if !isRebuilt(t.Name) && replicationFactor(restored, t.Name) < replicationFactor(c.image, t.Name) {
 			r.FewerReplicas = append(r.FewerReplicas, t.Name)

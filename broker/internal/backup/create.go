@@ -202,7 +202,7 @@ func encodeMetadata(image *metadata.Image) []byte {
 		case *metadata.RegisterBrokerRecord, *metadata.RegisterControllerRecord, *metadata.DelegationTokenRecord:
 			return true
 		case *metadata.ConfigRecord:
-			return r.ResourceType == metadata.ResourceBroker && r.ResourceName != ""
+			return r.ResourceType == metadata.ResourceBroker && r.ResourceName != "" && !r.IsMirroredTopic()
 		}
 		return false
 	}))

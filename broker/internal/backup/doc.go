@@ -20,7 +20,8 @@
 // Invariants:
 //
 //   - A point has either all commit markers of a transaction, including its offsets, or none. Only
-//     moldau.restore.skip.damaged can break this in a restored cluster.
+//     moldau.restore.skip.damaged can break this in a restored cluster. The commits of a mirror's source cannot be
+//     held, so a restore warns about mirrored topics.
 //   - No saved offset is beyond the cut, because the offsets are saved before it.
 //   - No record from the saved offsets on is deleted before it is in the point, because the starts are fixed before the
 //     offsets are saved (see tiering.Cut).

@@ -467,6 +467,11 @@ func (r restorer) finish(ctx context.Context, image *metadata.Image) *restorepoi
 		log.Warn("The restore has aborted a transaction that was part of a two-phase commit", "transaction", t,
 			"hint", "if its application has stored this prepared state, write the transaction's records again")
 	}
+	if len(report.Mirrored) > 0 {
+		log.Warn("The restored copies of mirrored topics are writable, and may have transactions only in part",
+			"topics", report.Mirrored,
+			"hint", "to follow the source again, run 'moldau mirrors failback NAME --from SOURCE --force'")
+	}
 	if len(report.FewerReplicas) > 0 {
 		log.Warn("Some topics have fewer replicas than before, because the cluster has too few brokers",
 			"topics", abbreviate(report.FewerReplicas),

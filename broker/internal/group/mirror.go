@@ -27,7 +27,8 @@ const offsetsPerWrite = 200
 
 // ImportMirrored stores the offsets that a mirror has read from its source, for a group that this broker coordinates.
 // It skips the topics that are no longer mirrored. It does not change the offsets that local members are using, and
-// does not move back an offset that a local client has committed since the mirroring began.
+// does not move back an offset that a local client has committed since the mirroring began. For
+// kafka.UnknownOffset, it only renews the retention of the offset that it has stored before.
 func (s *Service) ImportMirrored(ctx context.Context, saved Saved) error {
 	isTooLong := func(o SavedOffset) bool { return len(o.Metadata) > math.MaxInt16 }
 	if len(saved.Group) > math.MaxInt16 || slices.ContainsFunc(saved.Offsets, isTooLong) {
@@ -38,6 +39,12 @@ func (s *Service) ImportMirrored(ctx context.Context, saved Saved) error {
 	}
 	var conflict error
 	err := s.rewriteOffsets(ctx, saved, func(e *offsetEdit) bool {
+		if e.next.Offset == kafka.UnknownOffset {
+			if !e.old.IsMirrored {
+				return false
+			}
+			e.next.Offset, e.next.LeaderEpoch, e.next.Metadata = e.old.Offset, e.old.LeaderEpoch, e.old.Metadata
+		}
 		isSame := e.exists && e.old.Offset == e.next.Offset
 		isLocal := e.exists && !e.old.IsMirrored && e.old.CommitTimestamp >= e.topic.SinceMs
 		switch {

@@ -56,6 +56,10 @@ func (t *MirroredTopic) CheckWritable(topic string) error {
 type MirrorDetails struct {
 	// TruncateTo holds the new end of each partition in the state Truncating.
 	TruncateTo []kafka.Offset `json:"truncateTo,omitempty"`
+	// Emptied lists the partitions that had no records when the state Truncating ended.
+	Emptied []int32 `json:"emptied,omitempty"`
+	// LocalConfigs holds the configs that a mirror does not copy, while the topic waits to be copied again.
+	LocalConfigs map[string]string `json:"localConfigs,omitempty"`
 	// Outcome is set in the state Stopped.
 	Outcome *mirrortag.Outcome `json:"outcome,omitempty"`
 }
@@ -121,6 +125,11 @@ func documentRecords[T any](im *Image, d documents, name string, value *T) (reco
 	return records
 }
 
+// IsMirroredTopic reports whether the record stores a MirroredTopic. Unlike a Mirror, that has no secrets.
+func (r *ConfigRecord) IsMirroredTopic() bool {
+	return r.ResourceType == ResourceBroker && strings.HasPrefix(r.ResourceName, string(topicDocuments))
+}
+
 // MirrorNames returns the sorted names of the mirrors.
 func (im *Image) MirrorNames() []string { return slices.Collect(mirrorDocuments.names(im)) }
 
@@ -151,6 +160,15 @@ func (im *Image) LastMirroredTopic(name string) MirroredTopic {
 	var t MirroredTopic
 	topicDocuments.read(im, name, &t)
 	return t
+}
+
+// StateAtDeletion returns the last state of a mirror's topic that has been deleted, or "". A topic that was deleted in
+// the state Frozen waits to be copied again.
+func (im *Image) StateAtDeletion(mirror, topic string) mirrortag.State {
+	if last := im.LastMirroredTopic(topic); last.Mirror == mirror && im.MirroredTopic(topic).State == "" {
+		return last.State
+	}
+	return ""
 }
 
 // MirroredTopicNames yields the names for which LastMirroredTopic is not zero, in order.
@@ -209,8 +227,11 @@ type MirrorChange struct {
 	Stop    bool    `json:"stop,omitempty"`
 	Delete  bool    `json:"delete,omitempty"`
 	// ACLs, if not nil, replaces the ACLs that the mirror has created.
-	ACLs   []acl.Binding         `json:"acls,omitzero"`
-	Topics []MirroredTopicChange `json:"topics,omitempty"`
+	ACLs []acl.Binding `json:"acls,omitzero"`
+	// Group, if not empty, names a group on which GroupConfigs are set.
+	Group        string                `json:"group,omitempty"`
+	GroupConfigs map[string]string     `json:"groupConfigs,omitempty"`
+	Topics       []MirroredTopicChange `json:"topics,omitempty"`
 }
 
 // MirroredTopicChange creates or changes one topic. It fails unless the topic is still as the sender has seen it.

@@ -143,7 +143,7 @@ func (s *Service) Put(ctx context.Context, args mirrortag.PutArgs) (none struct{
 		return none, err
 	}
 	next := &metadata.Mirror{Spec: spec}
-	if next.SourceClusterID, err = s.identifySource(ctx, &spec, stored, args.Restart); err != nil {
+	if next.SourceClusterID, err = s.identifySource(ctx, &spec, stored, args.AcceptOtherCluster); err != nil {
 		return none, err
 	}
 	if err := s.checkCluster(ctx, image, &spec); err != nil || args.ValidateOnly {
@@ -229,9 +229,10 @@ func (s *Service) Describe(
 			Sync: status.sync, Topics: []mirrortag.Topic{},
 		}
 		m.Spec.Source = maskSource(m.Spec.Source)
-		if m.IsStopped {
+		if m.IsStopped && !hasWork(image, name) {
 			m.Sync.Error = ""
 		}
+		m.Sync.Problems = append(pendingRecopies(image, name), m.Sync.Problems...)
 		hasTopics := false
 		for topic, state := range image.TopicsOfMirror(name) {
 			hasTopics = true
@@ -246,6 +247,18 @@ func (s *Service) Describe(
 		all = append(all, m)
 	}
 	return all, nil
+}
+
+// pendingRecopies returns a problem for each topic that a failback has deleted and that has not been created again.
+func pendingRecopies(image *metadata.Image, mirror string) (problems []mirrortag.Problem) {
+	for name := range image.MirroredTopicNames() {
+		if image.StateAtDeletion(mirror, name) == mirrortag.Frozen {
+			problems = append(problems, mirrortag.Problem{
+				Topic: name, Message: "a failback has deleted the topic " + name + ", and its new copy has not begun",
+			})
+		}
+	}
+	return problems
 }
 
 // Stop implements mirrortag.Stop.

@@ -168,7 +168,7 @@ func (s *Service) LocalCompare(ctx context.Context, args CompareArgs) (all []Com
 		l.findAborted(ctx, probes)
 	})
 	for p, halt := range halts {
-		c, err := p.comparison(image.MirroredTopic(p.tp.Topic).State, halt)
+		c, err := p.comparison(image.MirroredTopic(p.tp.Topic), halt)
 		if err != nil {
 			return nil, fmt.Errorf("cannot compare %v: %w", p.tp, err)
 		}
@@ -178,7 +178,7 @@ func (s *Service) LocalCompare(ctx context.Context, args CompareArgs) (all []Com
 }
 
 // comparison decides what a partition must discard to follow the source.
-func (p *probe) comparison(state mirrortag.State, halt mirrortag.Halt) (Comparison, error) {
+func (p *probe) comparison(topic metadata.MirroredTopic, halt mirrortag.Halt) (Comparison, error) {
 	c := Comparison{Topic: p.tp.Topic, IsConfirmed: p.content == contentSame}
 	common, resumeAt := max(p.common, p.start), p.common
 	switch halted, _ := errors.AsType[*haltError](p.err); {
@@ -190,7 +190,7 @@ func (p *probe) comparison(state mirrortag.State, halt mirrortag.Halt) (Comparis
 		common, p.aborted, c.Recopy = p.start, nil, "the source has other records at the same offsets"
 	case halt == mirrortag.MissedDeletes:
 		c.Recopy = "the mirror may have missed tombstones or transaction markers"
-	case !p.overlaps() && (state != mirrortag.Mirroring || halt != ""):
+	case !p.overlaps() && (topic.State != mirrortag.Mirroring || halt != ""):
 		// The source has deleted the records that could show where the logs have parted.
 		common, resumeAt = p.start, min(p.start, p.sourceStart)
 	}
@@ -200,7 +200,7 @@ func (p *probe) comparison(state mirrortag.State, halt mirrortag.Halt) (Comparis
 	if p.log.IsTiered() && resumeAt < p.end && isFixed {
 		c.Recopy = cmp.Or(c.Recopy, "the records in the object store cannot be truncated")
 	}
-	if epoch := p.log.LastEpoch(); p.start < p.end && p.err == nil {
+	if epoch := max(p.log.LastEpoch(), topic.OwnEpoch); (p.start < p.end || topic.OwnEpoch > 0) && p.err == nil {
 		c.IsOriginal = p.route.epoch-epoch < kafka.RestoreEpochGap/2
 	}
 	c.PartitionDifference = mirrortag.PartitionDifference{

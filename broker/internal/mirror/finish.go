@@ -72,7 +72,9 @@ func (m *mirror) finish(ctx context.Context, isOverdue bool) (isDone bool, _ err
 			return false, err
 		}
 		// A failover goes on, because offsets are beyond the ends only if this cluster has lost records too.
-		changes = slices.DeleteFunc(changes, func(c metadata.MirroredTopicChange) bool { return c.Details == nil })
+		changes = slices.DeleteFunc(changes, func(c metadata.MirroredTopicChange) bool {
+			return c.State != mirrortag.Stopped
+		})
 		if len(changes) == 0 {
 			return false, err
 		}
@@ -94,6 +96,13 @@ func planFinish(
 			change.State, change.Details = mirrortag.Stopped, &metadata.MirrorDetails{Outcome: &outcome}
 			for _, p := range outcome.Partitions {
 				offsets = append(offsets, kafka.Offset(p.End))
+			}
+		} else {
+			change.Details = new(metadata.MirrorDetails)
+			for id, p := range r.ofTopic(topic) {
+				if p.Start == p.End {
+					change.Details.Emptied = append(change.Details.Emptied, int32(id))
+				}
 			}
 		}
 		for id, offset := range offsets {
@@ -181,6 +190,9 @@ func (r *reporter) outcome(topic *metadata.Topic) mirrortag.Outcome {
 	for id, p := range r.ofTopic(topic) {
 		tp := kafka.TopicPartition{Topic: topic.Name, Partition: int32(id)}
 		o.Partitions = append(o.Partitions, p.Partition)
+		if p.Halt != "" {
+			o.SyncedAtMs = 0 // The offsets have not been copied since the halt.
+		}
 		for _, open := range p.Open {
 			o.Aborted = append(o.Aborted, mirrortag.Transaction{
 				Partition: tp.Partition, ProducerID: int64(open.ProducerID),

@@ -72,6 +72,9 @@ func (m *mirror) updatePartitions() (copied []ledPartition) {
 					mirror: m, replica: r, tp: r.TopicPartition(), sinceMs: state.SinceMs,
 					sourceEnd: kafka.UnknownOffset, emptyAt: time.UnixMilli(state.EmptyAtMs),
 				}
+				if slices.Contains(m.service.image().MirrorDetails(topic.Name).Emptied, p.tp.Partition) {
+					p.emptyAt = time.UnixMilli(state.SinceMs)
+				}
 			}
 			next[r] = p
 			if state.State == mirrortag.Mirroring {

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/client"
@@ -376,6 +377,10 @@ func TestOffsetsFollowResetsButKeepLocalProgress(t *testing.T) {
 	standby.commit("g", 3)
 	standby.awaitProblem("has also consumed in this cluster")
 	standby.awaitOffset("g", 3)
+	report := must.Get(standby.admin.PromoteMirror(t.Context(), admin.StopMirrorRequest{Selection: east, DryRun: true}))
+	if len(report.Readiness.Consumers) != 1 {
+		t.Errorf("a promotion ignores that the offsets differ: %+v", report.Readiness)
+	}
 }
 
 func TestPromotionWaitsForProducers(t *testing.T) {
@@ -450,4 +455,50 @@ func TestTruncationWaitsForAllReplicas(t *testing.T) {
 	})
 	source.Broker(3).Start()
 	source.awaitEnd("a", 1)
+}
+
+func TestPromotedTopicIsNotMirroredAgainInEitherDirection(t *testing.T) {
+	source, standby := startPair(t)
+	source.CreateTopic("b", 1)
+	standby.mirror(source)
+	standby.awaitEnd("b", 0)
+	source.mirror(standby)
+	standby.failover("a")
+	source.awaitEnd("a", 0)
+	request := admin.FailbackRequest{Selection: east}
+	if _, err := standby.admin.PlanFailback(t.Context(), request); err == nil {
+		t.Error("the only writable copy of a topic can become a mirror without --force")
+	}
+	source.failover("a")
+	must.Get(standby.kadm.DeleteTopic(t.Context(), "a"))
+	source.CreateTopic("c", 1)
+	standby.awaitEnd("c", 0)
+	if topics := standby.status().Topics; topics[0].Name == "a" {
+		t.Error("a topic has returned after its deletion")
+	}
+	source.Produce("b", "still writable")
+}
+
+func TestShareGroupKeepsItsOffsetAndSettings(t *testing.T) {
+	source, standby := startPair(t)
+	source.Produce("a", "0", "1")
+	const key, value = "share.isolation.level", "read_committed"
+	must.Get(source.Client().Request(t.Context(), &kmsg.IncrementalAlterConfigsRequest{
+		Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+			ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "q",
+			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: key, Value: new(value)}},
+		}},
+	}))
+	standby.mirror(source)
+	must.Eventually(t, "the start offset is copied", func() bool {
+		source.kadm.AlterShareGroupOffsets(t.Context(), "q", offsetInA(1))
+		queue := &client.Group{Group: "q", Type: client.ShareGroup}
+		return client.FetchProgress(t.Context(), standby.Client(), queue)["q"].Offsets["a"][0].At == 1
+	})
+	must.Eventually(t, "the setting is copied", func() bool {
+		req := kmsg.DescribeConfigsRequest{Resources: []kmsg.DescribeConfigsRequestResource{
+			{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "q", ConfigNames: []string{key}},
+		}}
+		return *must.Get(req.RequestWith(t.Context(), standby.Client())).Resources[0].Configs[0].Value == value
+	})
 }

@@ -18,6 +18,7 @@ import (
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
 const (
@@ -84,6 +85,8 @@ func (c *readinessCheck) add(e effect, p mirrortag.Problem) {
 	switch e {
 	case delays:
 		c.Waiting = limitList(append(c.Waiting, p))
+	case concernsConsumers:
+		c.Consumers = limitList(append(c.Consumers, p))
 	case blocks:
 		c.Blocked = limitList(append(c.Blocked, p))
 	}
@@ -173,7 +176,7 @@ func (c *readinessCheck) checkNewPartitions(ctx context.Context) error {
 
 // checkCommits reports the transactions that are open here, and whose producers have been told that they are committed.
 func (c *readinessCheck) checkCommits(ctx context.Context) error {
-	req := &kmsg.ListTransactionsRequest{StateFilters: []string{"PrepareCommit"}, DurationFilterMillis: -1}
+	req := &kmsg.ListTransactionsRequest{StateFilters: []string{"PrepareCommit", "Ongoing"}, DurationFilterMillis: -1}
 	status := c.service.gather(ctx, c.status.image, StatusArgs{Mirror: c.name, Transactions: true})
 	for tp := range c.ends {
 		if !c.selects(tp.Topic) {
@@ -208,10 +211,37 @@ func (c *readinessCheck) checkCommits(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("cannot list the source's transactions: %w", err)
 	}
+	var ongoing []string
 	for _, t := range resp.TransactionStates {
+		if t.TransactionState == "Ongoing" {
+			ongoing = append(ongoing, t.TransactionalID)
+			continue
+		}
 		c.add(delays, mirrortag.Problem{
 			Message: fmt.Sprintf("the source is still committing a transaction of the producer %d", t.ProducerID),
 		})
+	}
+	return c.checkPrepared(ctx, ongoing)
+}
+
+// checkPrepared reports the open transactions with two-phase commit (KIP-939). Their applications may have committed.
+func (c *readinessCheck) checkPrepared(ctx context.Context, ids []string) error {
+	if len(ids) == 0 {
+		return nil
+	}
+	resp, err := (&kmsg.DescribeTransactionsRequest{TransactionalIDs: ids}).RequestWith(ctx, c.source.client)
+	if err != nil {
+		return fmt.Errorf("cannot describe the source's transactions: %w", err)
+	}
+	for _, t := range resp.TransactionStates {
+		if err := sourceError(t.ErrorCode); err != nil {
+			return err
+		} else if t.TimeoutMillis == protocol.TwoPhaseCommitTimeoutMs {
+			c.add(delays, mirrortag.Problem{
+				Message: fmt.Sprintf("the producer %d has an unfinished two-phase commit in the source", t.ProducerID),
+				Hint:    "let its application commit or abort the transaction",
+			})
+		}
 	}
 	return nil
 }
@@ -253,10 +283,10 @@ func (c *readinessCheck) checkGroups(ctx context.Context, groups []sourceGroup) 
 		// The members of a group have no partitions during a rebalance.
 		mayBeRebalancing := len(g.Members) > 0 && len(topics) == 0 && len(before[g.Group]) > 0
 		if mayBeRebalancing || slices.ContainsFunc(topics, isRelevant) {
-			c.Consumers = limitList(append(c.Consumers, mirrortag.Problem{
+			c.add(concernsConsumers, mirrortag.Problem{
 				Group: g.Group, Message: "the group " + g.Group + " still has members in the source",
 				Hint: "stop its consumers, so that they commit their last offsets",
-			}))
+			})
 		}
 	}
 	return nil

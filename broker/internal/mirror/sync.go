@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"moldau.dev/moldau/broker/internal/group"
+	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
@@ -44,6 +45,8 @@ const (
 	harmless effect = iota
 	delays
 	blocks
+	// concernsConsumers delays a promotion unless the operator ignores the consumers.
+	concernsConsumers
 )
 
 // effectOf returns the effect of a failure to copy something.
@@ -66,15 +69,19 @@ func newSyncer(l *link) *syncer {
 func (m *mirror) needsSync() bool {
 	image := m.service.image()
 	definition, err := image.Mirror(m.name)
-	if err != nil || !m.service.isCoordinator() {
-		return false
-	}
-	for _, t := range image.TopicsOfMirror(m.name) {
-		if t.State == mirrortag.Mirroring {
+	return err == nil && m.service.isCoordinator() && (!definition.IsStopped || hasWork(image, m.name))
+}
+
+// hasWork reports whether a mirror has a topic that is being copied, or that waits to be copied again.
+func hasWork(image *metadata.Image, mirror string) bool {
+	for name := range image.MirroredTopicNames() {
+		t := image.MirroredTopic(name)
+		if t.Mirror == mirror && t.State == mirrortag.Mirroring ||
+			image.StateAtDeletion(mirror, name) == mirrortag.Frozen {
 			return true
 		}
 	}
-	return !definition.IsStopped
+	return false
 }
 
 func (s *syncer) run(ctx context.Context) {
@@ -175,6 +182,7 @@ func (r *round) run(ctx context.Context, status *mirrortag.SyncStatus, awaited f
 		r.ends, r.endsAt = r.readEnds(ctx), time.Now()
 		isComplete = r.awaitEnds(ctx, awaited)
 	}
+	r.copyShareConfigs(ctx)
 	copied, isCurrent := r.copyGroups(ctx)
 	status.OffsetsAhead = !isComplete && (copied > 0 || status.OffsetsAhead)
 	if isCurrent {

@@ -142,7 +142,7 @@ func (r *round) copyGroups(ctx context.Context) (copied int, isCurrent bool) {
 			Hint: hintIfDenied(err, "DESCRIBE on the group"),
 		}, effectOf(err)}
 		if errors.Is(err, group.ErrUsedLocally) {
-			p.effect, p.Hint = harmless, "if the group has moved here, leave it out with the flag --exclude-group of "+
+			p.effect, p.Hint = concernsConsumers, "if the group has moved here, use the flag --exclude-group of "+
 				"'moldau mirrors alter'; otherwise stop its consumers in this cluster and delete it here"
 		}
 		r.problems, isCurrent = append(r.problems, p), isCurrent && p.effect != delays
@@ -162,11 +162,15 @@ func (r *round) translateOffsets(g *sourceGroup) (saved group.Saved, isWhole boo
 			continue
 		}
 		p := r.status.of(tp)
-		if end.err != nil || p.Lag == mirrortag.UnknownLag {
-			isWhole = isWhole && p.Halt != ""
+		switch at := min(max(o.At, p.Start), p.End); {
+		case p.Halt != "" && saved.IsShare:
 			continue
-		}
-		if at := min(max(o.At, p.Start), p.End); at != o.At {
+		case p.Halt != "":
+			o.At = int64(kafka.UnknownOffset) // This only keeps the local offset from expiring.
+		case end.err != nil || p.Lag == mirrortag.UnknownLag:
+			isWhole = false
+			continue
+		case at != o.At:
 			o.At, o.LeaderEpoch = at, int32(kafka.NoLeaderEpoch)
 		}
 		saved.Offsets = append(saved.Offsets, group.SavedOffset{

@@ -1,13 +1,19 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 )
 
 // advanceShareGroups moves the start offsets of share groups to the ends of the partitions that they have completed.
@@ -42,5 +48,40 @@ func (s *source) advanceShareGroups(
 			}
 		})
 		progress[name] = p
+	}
+}
+
+// copyShareConfigs copies the settings of the share groups that consume mirrored topics. Without them, a group would
+// lose its dead-letter queue and its isolation level.
+func (r *round) copyShareConfigs(ctx context.Context) {
+	var names []string
+	isMirrored := func(o kadm.Offset) bool { return r.ends[kafka.TopicPartition{Topic: o.Topic}] != nil }
+	for _, g := range r.groups {
+		if r.isFull && g.Type == client.ShareGroup && slices.ContainsFunc(g.offsets, isMirrored) {
+			names = append(names, g.Group.Group)
+		}
+	}
+	if len(names) == 0 {
+		return
+	}
+	described, requestErr := r.source.readConfigs(ctx, kmsg.ConfigResourceTypeGroupConfig, names)
+	for _, name := range names {
+		resource, changed := described[name], map[string]string{}
+		for _, c := range resource.Configs {
+			isOverride := c.Source == kmsg.ConfigSourceGroupConfig && c.Value != nil
+			if isOverride && r.service.image().GroupConfig(name)[c.Name] != *c.Value {
+				changed[c.Name] = *c.Value
+			}
+		}
+		err := cmp.Or(requestErr, sourceError(resource.ErrorCode))
+		if err == nil && len(changed) > 0 {
+			err = r.service.commitAll(ctx, metadata.MirrorChange{Mirror: r.name, Group: name, GroupConfigs: changed})
+		}
+		if err != nil {
+			r.fullProblems = append(r.fullProblems, problem{mirrortag.Problem{
+				Group: name, Hint: hintIfDenied(err, "DESCRIBE_CONFIGS on the group"),
+				Message: fmt.Sprintf("the settings of the share group %s are not copied: %s", name, messageOf(err)),
+			}, effectOf(err)})
+		}
 	}
 }

@@ -51,6 +51,7 @@ func (r *round) copyTopics(ctx context.Context) error {
 	}
 	var changes []metadata.MirroredTopicChange
 	for _, name := range followed {
+		r.checkReplicas(image, name)
 		if change := r.newChange(image, name); isBehind(image.Topic(name), change.SourceEpochs) {
 			changes = append(changes, change)
 		}
@@ -93,10 +94,11 @@ func (r *round) classifyTopics(ctx context.Context, image *metadata.Image) (adde
 	var existing []string
 	for _, name := range slices.Sorted(maps.Keys(r.topology.topics)) {
 		source, state := r.topology.topics[name], image.MirroredTopic(name)
-		isOwn := state.Mirror == r.name
+		isOwn, former := state.Mirror == r.name, image.StateAtDeletion(r.name, name)
 		switch {
 		case isOwn && (state.State != mirrortag.Mirroring || source.isRecreated(state.SourceID)):
-		case !isOwn && (r.isStopped || !r.selectsTopic(name) && !r.awaitsRecopy(image, name)):
+		case former == mirrortag.Stopped: // This cluster has taken the topic over, and has then deleted it.
+		case !isOwn && former != mirrortag.Frozen && (r.isStopped || !r.selectsTopic(name)):
 		case source.err != nil:
 			r.problems = append(r.problems, topicProblem(name, source.err, ""))
 		case isOwn:
@@ -108,6 +110,10 @@ func (r *round) classifyTopics(ctx context.Context, image *metadata.Image) (adde
 		default:
 			existing = append(existing, name)
 		}
+	}
+	if len(added)+len(existing) > 0 {
+		isOurs := r.copiesOfThisCluster(ctx)
+		added, existing = slices.DeleteFunc(added, isOurs), slices.DeleteFunc(existing, isOurs)
 	}
 	if len(existing) == 0 {
 		return added, followed
@@ -130,10 +136,19 @@ func (r *round) classifyTopics(ctx context.Context, image *metadata.Image) (adde
 	return added, followed
 }
 
-// awaitsRecopy reports whether Resume has deleted the topic so that it is copied again.
-func (r *round) awaitsRecopy(image *metadata.Image, name string) bool {
-	last := image.LastMirroredTopic(name)
-	return last.Mirror == r.name && last.State == mirrortag.Frozen
+// copiesOfThisCluster returns a function that reports whether the source mirrors a topic from this cluster. Mirroring
+// it back would leave it read-only on both sides. Only a Moldau that lets the user describe its mirrors can tell.
+func (r *round) copiesOfThisCluster(ctx context.Context) func(topic string) bool {
+	copies := map[string]bool{}
+	if resp, err := r.source.client.Request(ctx, mirrortag.Describe.NewRequest(mirrortag.DescribeArgs{})); err == nil {
+		mirrors, _ := mirrortag.Describe.ResultOf(resp)
+		for _, m := range mirrors {
+			for _, t := range m.Topics {
+				copies[t.Name] = m.SourceClusterID == r.service.opts.ClusterID && t.State.IsReadOnly()
+			}
+		}
+	}
+	return func(topic string) bool { return copies[topic] }
 }
 
 func (r *round) reportConflict(topic, reason, advice string) {
@@ -156,18 +171,34 @@ func (r *round) newChange(image *metadata.Image, name string) metadata.MirroredT
 		change.SourceEpochs = append(change.SourceEpochs, p.epoch)
 	}
 	if image.Topic(name) == nil {
-		usable := 0
-		for b := range image.Brokers() {
-			if image.AcceptsReplicas(b) {
-				usable++
-			}
-		}
-		replicas := min(max(source.replicas, opts.Config.Broker.DefaultReplicationFactor), usable)
-		change.ReplicationFactor = cmp.Or(r.definition.Spec.ReplicationFactor, int16(replicas))
+		change.ReplicationFactor = r.replicationFactor(image, source)
 		change.NeedsNewID = opts.HasRemoteSegments != nil &&
 			opts.HasRemoteSegments(name, source.id, len(source.partitions))
 	}
 	return change
+}
+
+func (r *round) replicationFactor(image *metadata.Image, source *sourceTopic) int16 {
+	usable := 0
+	for b := range image.Brokers() {
+		if image.AcceptsReplicas(b) {
+			usable++
+		}
+	}
+	replicas := min(max(source.replicas, r.service.opts.Config.Broker.DefaultReplicationFactor), usable)
+	return cmp.Or(r.definition.Spec.ReplicationFactor, int16(replicas))
+}
+
+// checkReplicas reports a topic that has no redundancy although it should, for example because a client created it
+// before the mirror did.
+func (r *round) checkReplicas(image *metadata.Image, name string) {
+	if image.Topic(name).Partition(0).ReplicationFactor() == 1 &&
+		r.replicationFactor(image, r.topology.topics[name]) > 1 {
+		r.problems = append(r.problems, problem{mirrortag.Problem{
+			Topic: name, Message: "the topic " + name + " has only one replica in this cluster",
+			Hint: "raise its replication factor",
+		}, harmless})
+	}
 }
 
 // isBehind reports whether a topic needs more partitions or higher leader epochs.
@@ -189,7 +220,7 @@ func (r *round) withConfigs(
 	ctx context.Context, image *metadata.Image, topics []string, problems *[]problem,
 ) (changes []metadata.MirroredTopicChange) {
 	for chunk := range slices.Chunk(topics, topicsPerDescribe) {
-		described, requestErr := r.source.readConfigs(ctx, chunk)
+		described, requestErr := r.source.readConfigs(ctx, kmsg.ConfigResourceTypeTopic, chunk)
 		defaults := r.service.topicDefaults(image)
 		for _, name := range chunk {
 			resource, ok := described[name]
@@ -200,7 +231,10 @@ func (r *round) withConfigs(
 				continue
 			}
 			change := r.newChange(image, name)
-			change.Configs = r.translateConfigs(&resource, defaults, image.Topic(name) == nil, problems)
+			change.Configs = r.translateConfigs(&resource, defaults, change.SeenSinceMs == 0, problems)
+			if image.Topic(name) == nil {
+				maps.Copy(change.Configs, image.MirrorDetails(name).LocalConfigs)
+			}
 			local := maps.Clone(image.TopicConfig(name))
 			maps.DeleteFunc(local, func(key, _ string) bool { return !mirrortag.IsMirroredConfig(key) })
 			if change.SeenSinceMs == 0 || !maps.Equal(local, change.Configs) {
@@ -219,12 +253,12 @@ func hintIfDenied(err error, permission string) string {
 }
 
 func (s *source) readConfigs(
-	ctx context.Context, topics []string,
+	ctx context.Context, kind kmsg.ConfigResourceType, names []string,
 ) (map[string]kmsg.DescribeConfigsResponseResource, error) {
 	req := kmsg.NewPtrDescribeConfigsRequest()
-	for _, name := range topics {
+	for _, name := range names {
 		req.Resources = append(req.Resources,
-			kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name})
+			kmsg.DescribeConfigsRequestResource{ResourceType: kind, ResourceName: name})
 	}
 	resp, err := req.RequestWith(ctx, s.client)
 	if err != nil {

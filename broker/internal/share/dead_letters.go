@@ -47,11 +47,13 @@ type dlqWriter struct {
 // after five attempts.
 func (p *partition) writeToDLQ(dead []sharepartition.DeadLetters) {
 	b := dlqWriter{partition: p}
+	// POLICY_VIOLATION means that the queue is still a mirror.
+	isTemporary := func(err error) bool { return kerr.IsRetriable(err) || errors.Is(err, kerr.PolicyViolation) }
 	for {
 		var err error
 		retry(p.ctx, func() bool {
 			err = b.tryWrite(dead)
-			return !kerr.IsRetriable(err)
+			return !isTemporary(err)
 		})
 		if err == nil || p.ctx.Err() != nil {
 			return
@@ -59,10 +61,10 @@ func (p *partition) writeToDLQ(dead []sharepartition.DeadLetters) {
 		log := p.opts.Logger.With("group", p.key.Group, "partition", p.replica.TopicPartition().String(),
 			"offset", int64(max(b.written, dead[0].FirstOffset)),
 			"queue", p.opts.GroupConfig(p.key.Group).DeadLetterQueueTopicName, "error", err)
-		if kerr.IsRetriable(err) {
+		if isTemporary(err) {
 			log.Warn("Records are waiting because their dead-letter queue is unavailable", "hint",
-				"make sure that the dead-letter topic has leaders and min.insync.replicas in-sync replicas, or "+
-					"configure another topic for the group")
+				"make sure that the dead-letter topic is writable, and has leaders and min.insync.replicas in-sync "+
+					"replicas, or configure another topic for the group")
 			continue
 		}
 		log.Warn("Records were archived without being written to their dead-letter queue",

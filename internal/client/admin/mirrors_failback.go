@@ -62,7 +62,7 @@ func (cl *Client) PlanFailback(ctx context.Context, req FailbackRequest) (_ *Fai
 	}
 	plan := &FailbackPlan{
 		Mirror: req.Mirror, Topics: []mirrortag.Difference{}, Following: []string{},
-		put: mirrortag.PutArgs{Spec: m.Spec, Create: isNew, Restart: true},
+		put: mirrortag.PutArgs{Spec: m.Spec, Create: isNew, Restart: len(req.Topics) == 0, AcceptOtherCluster: true},
 	}
 	topics := mirrorTopicsByName(m)
 	for _, d := range differences {

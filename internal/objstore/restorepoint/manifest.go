@@ -56,6 +56,8 @@ type Report struct {
 	FewerReplicas []string
 	// AbortedPrepared has the transactional ID and the prepared state of each open transaction with two-phase commit.
 	AbortedPrepared []string
+	// Mirrored lists the topics that a mirror was copying. They are restored as ordinary topics.
+	Mirrored []string
 	// HasConnectors and HasQueries are true if the nodes' Connect workers and SQL engines have state in the point.
 	HasConnectors, HasQueries bool
 }

@@ -70,15 +70,20 @@ func (c *Core) changeMirrorDefinition(change *metadata.MirrorChange) ([]metadata
 		return append(c.separateProducerIDs(), c.image.MirrorRecords(name, change.Put)...), nil
 	case err != nil:
 		return nil, err
+	case change.Restart:
+		return append(c.releaseDeletedTopics(name), c.image.MirrorRecords(name, change.Put)...), nil
 	case change.Put != nil:
 		next := *change.Put
-		next.IsStopped = mirror.IsStopped && !change.Restart
+		next.IsStopped = mirror.IsStopped
 		return c.image.MirrorRecords(name, &next), nil
 	case change.Stop && !mirror.IsStopped:
 		mirror.IsStopped = true
 		return c.image.MirrorRecords(name, mirror), nil
 	case change.Delete:
 		return c.deleteMirror(name)
+	case change.Group != "" && len(change.Group) <= math.MaxInt16:
+		return c.setConfigs(metadata.ConfigResource{Type: metadata.ResourceGroup, Name: change.Group},
+			change.GroupConfigs, func(string) bool { return false })
 	case change.ACLs != nil && mirror.Spec.ACLs && !mirror.IsStopped:
 		return c.replaceMirroredACLs(name, change.ACLs)
 	}
@@ -98,8 +103,20 @@ func (c *Core) separateProducerIDs() []metadata.Record {
 	}}
 }
 
+// releaseDeletedTopics lets a mirror copy the topics again that were deleted after their failover.
+func (c *Core) releaseDeletedTopics(mirror string) (records []metadata.Record) {
+	for name := range c.image.MirroredTopicNames() {
+		if c.image.StateAtDeletion(mirror, name) == mirrortag.Stopped {
+			t := c.image.LastMirroredTopic(name)
+			t.Mirror = ""
+			records = append(records, c.image.MirroredTopicRecords(name, &t, nil)...)
+		}
+	}
+	return records
+}
+
 func (c *Core) deleteMirror(name string) ([]metadata.Record, error) {
-	records := c.image.MirrorRecords(name, nil)
+	records := append(c.releaseDeletedTopics(name), c.image.MirrorRecords(name, nil)...)
 	for topic, t := range c.image.TopicsOfMirror(name) {
 		if t.State.IsReadOnly() {
 			return nil, kafka.Errorf(kerr.PolicyViolation, "The mirror still has the read-only topic %s. "+
@@ -185,7 +202,8 @@ func (c *Core) changeMirroredTopic(
 	}
 	switch current := c.image.NewMirroredTopicChange(name, ""); {
 	case current.SeenID != change.SeenID || current.SeenSinceMs != change.SeenSinceMs,
-		old.State == "" && next.State == mirrortag.Mirroring && mirror.IsStopped:
+		old.State == "" && next.State == mirrortag.Mirroring && mirror.IsStopped &&
+			c.image.StateAtDeletion(next.Mirror, name) != mirrortag.Frozen:
 		return nil, kafka.Errorf(kerr.FencedLeaderEpoch, "The topic %s has changed in the meantime. Try again.", name)
 	case topic == nil && next.State == "":
 		return c.image.MirroredTopicRecords(name, nil, nil), nil
@@ -202,7 +220,10 @@ func (c *Core) changeMirroredTopic(
 	case topic == nil:
 		return c.createMirroredTopic(next, change)
 	case next.State == "":
-		return []metadata.Record{&metadata.RemoveTopicRecord{TopicID: topic.ID}}, nil
+		kept := metadata.MirrorDetails{LocalConfigs: maps.Clone(c.image.TopicConfig(name))}
+		maps.DeleteFunc(kept.LocalConfigs, func(key, _ string) bool { return mirrortag.IsMirroredConfig(key) })
+		records := c.image.MirroredTopicRecords(name, &old, &kept)
+		return append(records, &metadata.RemoveTopicRecord{TopicID: topic.ID}), nil
 	case next.State == old.State:
 		return c.followSource(topic, change, func(e kafka.LeaderEpoch) kafka.LeaderEpoch { return e })
 	case next.State == mirrortag.Frozen && !old.State.IsReadOnly(),
@@ -278,17 +299,25 @@ func (c *Core) followSource(
 	if change.Configs == nil {
 		return records, nil
 	}
-	configs := configChange{resource: metadata.ConfigResource{Type: metadata.ResourceTopic, Name: topic.Name}}
-	configs.existing = c.image.Config(configs.resource)
-	for _, name := range slices.Sorted(maps.Keys(configs.existing)) {
-		if _, isKept := change.Configs[name]; !isKept && mirrortag.IsMirroredConfig(name) {
-			configs.set(name, nil)
+	configs, err := c.setConfigs(metadata.ConfigResource{Type: metadata.ResourceTopic, Name: topic.Name},
+		change.Configs, mirrortag.IsMirroredConfig)
+	return append(records, configs...), err
+}
+
+// setConfigs returns the records that set configs of a resource, and delete the others for which isReplaced is true.
+func (c *Core) setConfigs(
+	resource metadata.ConfigResource, values map[string]string, isReplaced func(name string) bool,
+) ([]metadata.Record, error) {
+	change := configChange{resource: resource, existing: c.image.Config(resource)}
+	for _, name := range slices.Sorted(maps.Keys(change.existing)) {
+		if _, isKept := values[name]; !isKept && isReplaced(name) {
+			change.set(name, nil)
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(change.Configs)) {
-		configs.set(name, new(change.Configs[name]))
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		change.set(name, new(values[name]))
 	}
-	return append(records, configs.records()...), c.checkConfigChange(&configs)
+	return change.records(), c.checkConfigChange(&change)
 }
 
 // raiseAboveSource raises the leader epochs in the partition records above those of the source.

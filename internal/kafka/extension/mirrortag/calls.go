@@ -51,9 +51,11 @@ type PutArgs struct {
 	Spec Spec `json:"spec"`
 	// Create makes Put fail with DUPLICATE_RESOURCE if the mirror exists. Otherwise the mirror must exist.
 	Create bool `json:"create,omitempty"`
-	// Restart makes a mirror add topics again after Stop, and accepts a source with another cluster ID.
-	Restart      bool `json:"restart,omitempty"`
-	ValidateOnly bool `json:"validateOnly,omitempty"`
+	// Restart makes a mirror add topics again after Stop.
+	Restart bool `json:"restart,omitempty"`
+	// AcceptOtherCluster accepts a source whose cluster ID has changed.
+	AcceptOtherCluster bool `json:"acceptOtherCluster,omitempty"`
+	ValidateOnly       bool `json:"validateOnly,omitempty"`
 }
 
 // Selection names topics of a mirror. An empty Topics selects the whole mirror.
