@@ -244,6 +244,8 @@ func (p *partition) describe(status *mirrortag.Partition) {
 	case p.err != nil:
 		status.Error = p.err.Error()
 	case !p.isCopying:
+	case p.task.worker.isThrottled.Load() && (status.End >= status.SourceEnd || p.task.worker.isSilent()):
+		status.Error = "a quota in the source throttles the mirror"
 	case p.task.worker.isSilent():
 		status.Error = "the source does not respond"
 	case status.End >= status.SourceEnd:

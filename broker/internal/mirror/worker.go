@@ -42,6 +42,8 @@ type worker struct {
 	waitingSinceMs atomic.Int64
 	// currentAtMs is a Unix time at or before which the source made the last response that has been applied.
 	currentAtMs atomic.Int64
+	// isThrottled is true if a quota has emptied the last response, which then says nothing about the partitions.
+	isThrottled atomic.Bool
 
 	// Only the worker's goroutine uses the fields below, and the callback for which it waits.
 	core     *fetcher.Fetcher
@@ -193,6 +195,8 @@ func (w *worker) fetch(next *fetcher.Request, wait time.Duration) (size int) {
 	case err != nil:
 		w.failAll(fmt.Errorf("cannot fetch from the source: %w", err))
 		return 0
+	case w.isThrottled.Load():
+		return 0
 	case size == 0 && elapsed >= wait:
 		sent = sent.Add(wait)
 	case size > w.maxBytes/2 && elapsed < silenceLimit/4:
@@ -242,6 +246,7 @@ func (w *worker) applyResponse(resp *kmsg.FetchResponse) (size int, _ error) {
 	if err := sourceError(resp.ErrorCode); err != nil {
 		return 0, err
 	}
+	w.isThrottled.Store(resp.ThrottleMillis > 0 && len(resp.Topics) == 0)
 	w.core.RequestSucceeded(resp.SessionID)
 	now := time.Now()
 	w.index.each(resp, func(s *slot, got *kmsg.FetchResponseTopicPartition) {
