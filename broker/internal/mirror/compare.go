@@ -281,7 +281,8 @@ func (l leader) findAborted(ctx context.Context, probes []*probe) {
 }
 
 // read fetches a range of each partition, and calls visit if it gets at least a batch header. A source may leave out
-// the records of all partitions but one, so read repeats the request while it makes progress. It returns the rest.
+// the records of all partitions but one, so read repeats the request while it makes progress.
+// It returns the probes for which it has received no batch.
 func (l leader) read(
 	ctx context.Context, probes []*probe, isolation replica.Isolation,
 	rangeOf func(*probe) (offset kafka.Offset, size int), visit func(*probe, *kmsg.FetchResponseTopicPartition),

@@ -191,7 +191,7 @@ func (p *probe) comparison(topic metadata.MirroredTopic, halt mirrortag.Halt) (C
 	case halt == mirrortag.MissedDeletes:
 		c.Recopy = "the mirror may have missed tombstones or transaction markers"
 	case !p.overlaps() && (topic.State != mirrortag.Mirroring || halt != ""):
-		// The source has deleted the records that could show where the logs have parted.
+		// The source has deleted the records that could show where the logs have diverged.
 		common, resumeAt = p.start, min(p.start, p.sourceStart)
 	}
 	// The tier tells discarded records from new ones by their epochs, so the source must be past these epochs.

@@ -47,7 +47,8 @@ func (m *mirror) runFinisher(ctx context.Context) {
 	}
 }
 
-// finish advances the topics whose replicas are ready. isDone is true if there was nothing to advance.
+// finish moves the topics whose replicas are ready from Stopping to Stopped, or from Truncating to Mirroring. isOverdue
+// is true after stopTimeout. isDone is true if no topic was in these states.
 func (m *mirror) finish(ctx context.Context, isOverdue bool) (isDone bool, _ error) {
 	s, image := m.service, m.service.image()
 	var topics []*metadata.Topic

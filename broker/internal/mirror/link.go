@@ -187,10 +187,3 @@ func (l *link) limitFetch(size int) int {
 	}
 	return min(size, int(limit))
 }
-
-// throttle waits until the mirror's throttle covers the bytes that a worker has fetched.
-func (l *link) throttle(ctx context.Context, size int) {
-	if rate := l.definition.Spec.ThrottleBytesPerSecond; rate > 0 && size > 0 {
-		l.limiter.Wait(ctx, size, func() float64 { return float64(rate) })
-	}
-}

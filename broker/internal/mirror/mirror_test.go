@@ -416,11 +416,11 @@ func TestThrottleDelaysTheNextBatch(t *testing.T) {
 	spec := *source.spec()
 	spec.ThrottleBytesPerSecond = 10_000
 	must.OK(t, standby.admin.PutMirror(t.Context(), mirrortag.PutArgs{Spec: spec, Create: true}))
-	standby.await("a", "one record stays behind", func(p mirrortag.Partition) bool {
-		return p.Lag.Records == 1 && p.Lag.Ms > 500
-	})
+	standby.await("a", "one record stays behind", func(p mirrortag.Partition) bool { return p.Lag.Records == 1 })
+	source.Produce("a", "during the wait")
+	standby.await("a", "the lag grows", func(p mirrortag.Partition) bool { return p.Lag.Records == 2 })
 	must.OK(t, standby.admin.PutMirror(t.Context(), mirrortag.PutArgs{Spec: *source.spec()}))
-	standby.awaitEnd("a", 2)
+	standby.awaitEnd("a", 3)
 }
 
 func TestAbandonedFailbackKeepsLocalTransactions(t *testing.T) {
@@ -501,4 +501,12 @@ func TestShareGroupKeepsItsOffsetAndSettings(t *testing.T) {
 		}}
 		return *must.Get(req.RequestWith(t.Context(), standby.Client())).Resources[0].Configs[0].Value == value
 	})
+}
+
+func TestPatternWithoutMatchIsReported(t *testing.T) {
+	source, standby := startPair(t)
+	spec := *source.spec()
+	spec.Topics.Include = []string{"a", "order*"}
+	must.OK(t, standby.admin.PutMirror(t.Context(), mirrortag.PutArgs{Spec: spec, Create: true}))
+	standby.awaitProblem(`"order*" matches no topic`)
 }

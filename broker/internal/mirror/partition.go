@@ -63,7 +63,9 @@ var errReplaced = errors.New("the task has been replaced")
 func (t *task) do(step func() error) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.task != t {
+	if _, epoch, _ := t.replica.Leadership(); t.task != t || epoch != t.epoch {
+		// The response that is being applied may have had records for the partition, so observe must not count it.
+		t.isCopying = t.isCopying && t.task != t
 		return errReplaced
 	}
 	t.observe()
@@ -133,7 +135,7 @@ func (t *task) begin(c *probe) error {
 	return nil
 }
 
-// skipTo continues the log at the source's log start offset.
+// skipTo advances the log to start, because the source has deleted the earlier records.
 func (t *task) skipTo(start kafka.Offset) error {
 	end := t.replica.Log().LogEndOffset()
 	if err := t.replica.SkipMirrored(start, t.epoch); err != nil || end == 0 && t.sourceEnd == kafka.UnknownOffset {

@@ -174,7 +174,7 @@ func (c *readinessCheck) checkNewPartitions(ctx context.Context) error {
 	return nil
 }
 
-// checkCommits reports the transactions that are open here, and whose producers have been told that they are committed.
+// checkCommits reports the transactions that the source has committed, but whose markers are not all written.
 func (c *readinessCheck) checkCommits(ctx context.Context) error {
 	req := &kmsg.ListTransactionsRequest{StateFilters: []string{"PrepareCommit", "Ongoing"}, DurationFilterMillis: -1}
 	status := c.service.gather(ctx, c.status.image, StatusArgs{Mirror: c.name, Transactions: true})

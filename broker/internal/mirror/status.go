@@ -39,7 +39,7 @@ type StatusArgs struct {
 	Mirror         string       `json:"mirror"`
 	// Others names topics that do not belong to the mirror.
 	Others []string `json:"others,omitempty"`
-	// Transactions requests PartitionStatus.Open and Commits, also for the topics that are Stopped.
+	// If Transactions is true, the result includes PartitionStatus.Open and Commits, even for Stopped topics.
 	Transactions bool `json:"transactions,omitempty"`
 }
 
@@ -119,7 +119,7 @@ func statusOf(
 		p.describe(&status.Partition)
 	}
 	if !isMirroring && status.Halt == "" {
-		status.Error = status.Unreplicated
+		status.Lag, status.Error = mirrortag.UnknownLag, status.Unreplicated
 	}
 	return status
 }
@@ -187,9 +187,7 @@ func (c *clusterStatus) describe(topic *metadata.Topic, state metadata.MirroredT
 		t.Error = *c.obstacle
 	}
 	for _, p := range c.ofTopic(topic) {
-		if state.State == mirrortag.Mirroring {
-			t.Lag = t.Lag.Add(p.Lag)
-		}
+		t.Lag = t.Lag.Add(p.Lag)
 		t.Skipped, t.Error = t.Skipped+p.Skipped, cmp.Or(t.Error, p.Error)
 		if all || p.Halt != "" {
 			t.Partitions = append(t.Partitions, p.Partition)

@@ -29,7 +29,7 @@ type syncer struct {
 	turn *semaphore.Weighted
 	// imported holds the offsets that each group has received since the last full round.
 	imported map[string][]group.SavedOffset
-	// fullProblems holds the problems that only a full round can find.
+	// fullProblems holds the problems from the last round that also copied the settings and ACLs.
 	fullProblems []problem
 }
 
@@ -65,7 +65,7 @@ func newSyncer(l *link) *syncer {
 	}
 }
 
-// needsSync reports whether this broker must run the rounds of the mirror.
+// needsSync reports whether this broker must periodically copy the mirror's topics and group offsets.
 func (m *mirror) needsSync() bool {
 	image := m.service.image()
 	definition, err := image.Mirror(m.name)
@@ -87,6 +87,9 @@ func hasWork(image *metadata.Image, mirror string) bool {
 func (s *syncer) run(ctx context.Context) {
 	for count := 0; ctx.Err() == nil; count++ {
 		delay := s.definition.Spec.SyncInterval()
+		if !s.service.isCoordinator() {
+			s.syncStatus.Store(&mirrortag.SyncStatus{}) // It would be outdated if this broker coordinated again.
+		}
 		if !s.needsSync() {
 			count = -1
 		} else if r, err := s.runRound(ctx, count%roundsPerFullRound == 0, nil); err == nil {

@@ -100,7 +100,7 @@ func narrowACLs(all []acl.Binding, scopes map[kmsg.ACLResourceType]*aclScope) ([
 	return copied, nil
 }
 
-// matches returns the covered resources to which a pattern applies.
+// matches returns the names of the mirrored resources to which a pattern applies.
 func (s *aclScope) matches(p acl.Pattern) []string {
 	first, exists := slices.BinarySearch(s.names, p.Name)
 	switch {

@@ -42,6 +42,7 @@ const maxPartitions = 200_000
 func (r *round) copyTopics(ctx context.Context) error {
 	image := r.service.image()
 	added, followed := r.classifyTopics(ctx, image)
+	r.checkPatterns()
 	total := 0
 	for _, name := range slices.Concat(added, followed) {
 		total += len(r.topology.topics[name].partitions)
@@ -67,6 +68,28 @@ func (r *round) copyTopics(ctx context.Context) error {
 		return err
 	}
 	return r.commitTopics(ctx, r.withConfigs(ctx, image, followed, &r.fullProblems), &r.fullProblems)
+}
+
+// checkPatterns reports the topic patterns that match nothing. If all of them do, the mirror protects no data.
+func (r *round) checkPatterns() {
+	if !r.isFull || r.isStopped {
+		return
+	}
+	patterns, names := r.definition.Spec.Topics.Include, slices.Collect(maps.Keys(r.topology.topics))
+	unmatched := slices.DeleteFunc(slices.Clone(patterns), func(pattern string) bool {
+		matches, _ := mirrortag.Filter{Include: []string{pattern}}.Compile()
+		return r.topology.topics[pattern] != nil || slices.ContainsFunc(names, matches)
+	})
+	e := harmless
+	if len(unmatched) == len(patterns) {
+		e = blocks
+	}
+	for _, pattern := range unmatched {
+		r.fullProblems = append(r.fullProblems, problem{mirrortag.Problem{
+			Message: fmt.Sprintf("the pattern %q matches no topic that the mirror's user may describe", pattern),
+			Hint:    "a pattern is a regular expression for a whole name, such as orders.*",
+		}, e})
+	}
 }
 
 func (r *round) commitTopics(ctx context.Context, changes []metadata.MirroredTopicChange, problems *[]problem) error {

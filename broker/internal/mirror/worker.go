@@ -3,11 +3,14 @@ package mirror
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/replica/fetcher"
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/kafka"
@@ -84,7 +87,7 @@ func (w *worker) run(ctx context.Context) {
 		}
 		wait := min(w.compareDue(ctx), w.resumePaused())
 		if next, ok := w.core.Next(time.Now()); ok {
-			w.link.throttle(ctx, w.fetch(&next, min(wait, fetchWait)))
+			w.throttle(ctx, w.fetch(&next, min(wait, fetchWait)))
 		} else {
 			w.wake.wait(ctx, wait)
 		}
@@ -206,6 +209,42 @@ func (w *worker) fetch(next *fetcher.Request, wait time.Duration) (size int) {
 	}
 	w.currentAtMs.Store(sent.UnixMilli())
 	return size
+}
+
+// throttle waits until the mirror's throttle covers the bytes that the worker has fetched. One batch can take many
+// seconds, so it looks up the source's ends meanwhile. The lag would otherwise be too low.
+func (w *worker) throttle(ctx context.Context, size int) {
+	rate := float64(w.link.definition.Spec.ThrottleBytesPerSecond)
+	for isWaiting := rate > 0 && size > 0; isWaiting; size = 0 {
+		step, cancel := context.WithTimeout(ctx, linkInterval)
+		w.link.limiter.Wait(step, size, func() float64 { return rate })
+		isWaiting = step.Err() != nil && ctx.Err() == nil
+		cancel()
+		if isWaiting {
+			w.refreshEnds(ctx)
+		}
+	}
+}
+
+func (w *worker) refreshEnds(ctx context.Context) {
+	probes := map[*slot]*probe{}
+	for _, s := range w.slots {
+		if _, hasFailed := w.failed[s]; !hasFailed {
+			probes[s] = &probe{tp: s.tp, route: s.route}
+		}
+	}
+	w.waitingSinceMs.Store(time.Now().UnixMilli())
+	w.leader.listOffsets(ctx, slices.Collect(maps.Values(probes)), replica.LatestTimestamp)
+	w.waitingSinceMs.Store(0)
+	for s, p := range probes {
+		err := s.do(func() error {
+			s.sourceEnd = max(s.sourceEnd, p.sourceEnd)
+			return p.err
+		})
+		if err != nil {
+			w.retryLater(s, time.Now())
+		}
+	}
 }
 
 // failAll makes all partitions start again with a comparison, because the broker may have restarted with other data.

@@ -28,7 +28,7 @@ type Mirror struct {
 	SourceClusterID string `json:"sourceClusterId"`
 	// IsStopped is true after the whole mirror was promoted or failed over.
 	IsStopped bool `json:"stopped,omitempty"`
-	// Lag covers the topics that are Mirroring.
+	// Lag covers all topics.
 	Lag    Lag        `json:"lag"`
 	Sync   SyncStatus `json:"sync"`
 	Topics []Topic    `json:"topics"`
@@ -83,7 +83,7 @@ type Topic struct {
 	// SinceMs is the Unix time at which the topic entered its state.
 	SinceMs       int64 `json:"sinceMs"`
 	NumPartitions int   `json:"numPartitions"`
-	// Lag is zero unless the topic is Mirroring.
+	// Lag is zero for a Stopped topic. It is unknown during a failover or a failback.
 	Lag Lag `json:"lag"`
 	// Skipped is the sum of Partition.Skipped, and Error is the first Partition.Error.
 	Skipped int64  `json:"skipped,omitempty"`
