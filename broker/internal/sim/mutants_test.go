@@ -29,6 +29,8 @@ var cores = []string{"./cores", "-seeds=0:5000"}
 
 var consumers = []string{"../group", "-run=TestConsumerGroupKeepsInvariantsUnderRandomFaults", "-consumer-seeds=3000"}
 
+var mirrors = []string{"./nodes", "-run=TestMirrorSeeds", "-mirror-seeds=0:20"}
+
 func nodesArgs(faults string) []string {
 	return []string{"./nodes", "-seeds=0:60", "-faults=" + faults}
 }
@@ -465,6 +467,22 @@ var bugs = []bug{
 		wrong:      "",
 		simulation: consumers,
 		violation:  "no progress|the coordinator has",
+	},
+	{
+		name:       "do not save the transactions that a failover has aborted",
+		file:       "mirror/compare.go",
+		right:      "t.FirstOffset < int64(p.common)",
+		wrong:      "false",
+		simulation: mirrors,
+		violation:  "records are lost",
+	},
+	{
+		name:       "do not report the producers that a failover may have cut",
+		file:       "mirror/finish.go",
+		right:      "c.AtMs >= other.completeAtMs",
+		wrong:      "false",
+		simulation: mirrors,
+		violation:  "torn transaction",
 	},
 }
 

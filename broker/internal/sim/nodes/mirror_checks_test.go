@@ -97,6 +97,9 @@ func (c *cluster) checkPrefixOf(source *cluster) error {
 	// While a node is missing, the simulation may take a former leader for the current one.
 	knowsLeaders := source.allServing() == nil && source.allInSync() == nil
 	return c.eachUserPartition(func(tp kafka.TopicPartition) error {
+		if !c.image().MirroredTopic(tp.Topic).State.IsReadOnly() {
+			return nil // A promotion appends abort markers.
+		}
 		want, err := source.copyLeaderLog(tp)
 		if err != nil {
 			return nil

@@ -113,7 +113,7 @@ func (c *cluster) repeatUntilSuccess(ctx context.Context, name string, operation
 // brokers may become unreachable for the mirror, so that transactions arrive in part.
 func (p *pair) beginDisaster() (end func()) {
 	c, rng := p.primary, p.Fork()
-	reconnect := c.network.cut(linksBetween(sim.Sample(rng, rng.IntN(2), c.brokers), p.standby.brokers)...)
+	reconnect := c.network.cut(linksBetween(p.awaitTransaction(rng.UpTo(sessionTimeout)), p.standby.brokers)...)
 	time.Sleep(rng.UpTo(sessionTimeout))
 	links := linksBetween(c.machines, p.standby.machines)
 	outage := fault{"outage", weakens, (*injection).killAll}
@@ -132,6 +132,21 @@ func (p *pair) beginDisaster() (end func()) {
 		injected.Wait()
 		reconnect()
 	}
+}
+
+// awaitTransaction returns the source's leader of a partition as soon as the mirror has an open transaction in it. It
+// returns no machine after the timeout.
+func (p *pair) awaitTransaction(timeout time.Duration) []*machine {
+	for began := time.Now(); time.Since(began) < timeout; time.Sleep(10 * time.Millisecond) {
+		source, m := p.primary.leader(paymentsTopic, 0), p.standby.leader(paymentsTopic, 0)
+		if source != nil && m != nil {
+			log, err := m.log(kafka.TopicPartition{Topic: paymentsTopic})
+			if err == nil && len(log.OpenTransactions()) > 0 {
+				return []*machine{source}
+			}
+		}
+	}
+	return nil
 }
 
 func (s *injection) killAll() {
