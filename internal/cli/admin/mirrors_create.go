@@ -13,6 +13,7 @@ import (
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/cli/contexts"
+	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 )
 
@@ -79,9 +80,25 @@ func (t *commandGroup) newMirrorsPut(create bool, cmd *cobra.Command) *cobra.Com
 		if err := s.admin.PutMirror(ctx, put); err != nil {
 			return err
 		}
+		if !create && slices.ContainsFunc([]string{"topic", "exclude-topic"}, cmd.Flags().Changed) {
+			s.noteStillMirrored(ctx, &put.Spec)
+		}
 		return s.writeMirrorChange(args[0], status, *dryRun)
 	})
 	return cmd
+}
+
+// noteStillMirrored names the mirrored topics that the patterns of spec do not select.
+func (s *session) noteStillMirrored(ctx context.Context, spec *mirrortag.Spec) {
+	matches, _ := spec.Topics.Compile() // PutMirror has validated the patterns.
+	topics := s.findTopicMirrors(ctx)
+	maps.DeleteFunc(topics, func(name string, m *topicMirror) bool {
+		return m.Name != spec.Name || kafka.IsInternal(name) || matches(name)
+	})
+	if names := sortedKeys(topics); len(names) > 0 {
+		s.env.Notef("moldau: these topics no longer match, but stay mirrored until you fail them over or "+
+			"delete them: %s", abbreviateList(names))
+	}
 }
 
 func (s *session) readMirrorSpec(ctx context.Context, name string) (mirrortag.Spec, error) {
@@ -129,7 +146,7 @@ func newMirrorFlags(cmd *cobra.Command) *mirrorFlags {
 		func(s *mirrortag.Spec, v bool) { s.SkipDefinitions = v })
 	bindMirrorFlag(f, flags.BoolVar, "allow-missed-deletes", "continue compacted topics that may lack tombstones",
 		func(s *mirrortag.Spec, v bool) { s.AllowMissedDeletes = v })
-	bindMirrorFlag(f, flags.Int16Var, "replication-factor", "`number` of replicas of new topics (default the source's)",
+	bindMirrorFlag(f, flags.Int16Var, "replicas", "`number` of replicas of new topics (default the source's)",
 		func(s *mirrortag.Spec, v int16) { s.ReplicationFactor = v })
 	bindMirrorFlag(f, flags.DurationVar, "sync-interval", "how often to copy group offsets and new topics (default 1s)",
 		func(s *mirrortag.Spec, v time.Duration) { s.SyncIntervalMs = v.Milliseconds() })
@@ -195,7 +212,9 @@ func (f *mirrorFlags) readProperties(s *session) (map[string]string, error) {
 		}
 		return s.conn.ForContext(stored).Properties()
 	case f.file != "":
-		return cmdline.ReadClientProperties(f.file)
+		values, err := cmdline.ReadClientProperties(f.file)
+		s.noteUnknownProperties(f.file, values)
+		return values, err
 	}
 	return nil, nil
 }

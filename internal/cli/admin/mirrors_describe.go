@@ -127,7 +127,7 @@ func mirrorOptions(spec *mirrortag.Spec) string {
 	add(spec.SkipDefinitions, "skip-definitions")
 	add(spec.AllowMissedDeletes, "allow-missed-deletes")
 	add(spec.ThrottleBytesPerSecond > 0, "throttle "+human.Bytes(spec.ThrottleBytesPerSecond)+"/s")
-	add(spec.ReplicationFactor > 0, "replication-factor "+human.Number(spec.ReplicationFactor))
+	add(spec.ReplicationFactor > 0, "replicas "+human.Number(spec.ReplicationFactor))
 	add(spec.SyncIntervalMs > 0, "sync-interval "+human.Duration(spec.SyncInterval()))
 	return strings.Join(options, ", ")
 }

@@ -12,7 +12,9 @@ import (
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/cli/contexts"
 	"moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 )
 
@@ -89,11 +91,12 @@ func (f *mirrorsFailback) run(ctx context.Context, s *session, sel mirrortag.Sel
 	}
 	defer saver.close()
 	if err := s.admin.Failback(ctx, plan, saver); err != nil {
-		s.writeNotes(savedLines(saver.durable)) // The brokers may have discarded these records already.
+		s.writeNotes(f.savedLines(plan, saver.durable)) // The brokers may have discarded these records already.
 		return err
 	}
 	return s.out.Write(failbackResult{plan, saver.durable}, func() error {
-		return s.writeLines(append(savedLines(saver.durable), "The mirror "+sel.Mirror+" follows its source now.")...)
+		lines := f.savedLines(plan, saver.durable)
+		return s.writeLines(append(lines, "The mirror "+sel.Mirror+" follows its source now.")...)
 	})
 }
 
@@ -132,16 +135,20 @@ func (f *mirrorsFailback) confirmPlan(ctx context.Context, s *session, plan *adm
 const maxListedDiscards = 20
 
 func (s *session) writeFailbackPlan(plan *admin.FailbackPlan) error {
-	var names []string
+	var names, internal []string
 	var recopies []mirrortag.Problem
 	for _, d := range plan.Topics {
-		names = append(names, d.Topic)
+		if kafka.IsInternal(d.Topic) {
+			internal = append(internal, d.Topic)
+		} else {
+			names = append(names, d.Topic)
+		}
 		if d.Recopy != "" {
 			recopies = append(recopies, mirrortag.Problem{Message: d.Topic + ": " + d.Recopy})
 		}
 	}
 	lines := []string{
-		"Topics to follow the source: " + cmp.Or(abbreviateList(names), "no change"),
+		"Topics to follow the source: " + cmp.Or(abbreviateList(append(names, internal...)), "no change"),
 		"To save and discard: " + countDiscarded(plan.Discards...),
 	}
 	for i, d := range plan.Discards {
@@ -176,9 +183,26 @@ func countDiscarded(discards ...admin.Discard) string {
 	return text
 }
 
-func savedLines(files []*discardFile) (lines []string) {
-	for _, f := range files {
-		lines = append(lines, fmt.Sprintf("Saved %s in %s", human.Count(f.Records, f.Kind+" record"), f.Path))
+func (f *mirrorsFailback) savedLines(plan *admin.FailbackPlan, files []*discardFile) (lines []string) {
+	for _, file := range files {
+		lines = append(lines, fmt.Sprintf("Saved %s in %s", human.Count(file.Records, file.Kind+" record"), file.Path))
+		if file.Kind == committedKind {
+			lines = append(lines, "If you still need these records, append them in the source:",
+				"  moldau produce -i json -f "+human.ShellQuote(file.Path)+" "+f.sourceFlags(plan))
+		}
 	}
 	return lines
+}
+
+// sourceFlags returns the flags that connect a command to the source. They have a placeholder for the credentials,
+// because the mirror's user normally may not write.
+func (f *mirrorsFailback) sourceFlags(plan *admin.FailbackPlan) string {
+	if f.settings != nil && f.settings.namesContext() {
+		return "--context " + human.ShellQuote(f.settings.from)
+	}
+	flags := "-b " + human.ShellQuote(plan.SourceProperty(contexts.BrokersKey))
+	if protocol := plan.SourceProperty("security.protocol"); protocol != "" && protocol != "PLAINTEXT" {
+		flags += " --command-config FILE"
+	}
+	return flags
 }

@@ -45,7 +45,7 @@ has written to it in the meantime.`,
 func promotionLines(report *admin.MirrorReport) []string {
 	r, transactions := report.Readiness, indented(report.TransactionFindings())
 	if r == nil {
-		title := "Promoted " + reportSize(report) + ". Clients can write to this cluster now."
+		title := stopTitle("Promoted", report)
 		return slices.Concat([]string{title}, transactions, definitionLines(report))
 	}
 	obstacles := slices.Concat(problemLines("It would fail:", r.Blocked),
@@ -80,7 +80,7 @@ names examples, and its JSON form lists all partitions and transactions.`,
 		case *dryRun:
 			return s.writeMirrorReport(report, "A failover would make "+reportSize(report)+" writable.", nil)
 		}
-		title := "Failed over " + reportSize(report) + ". Clients can write to this cluster now."
+		title := stopTitle("Failed over", report)
 		return s.writeMirrorReport(report, title, definitionLines(report))
 	})
 }
@@ -113,6 +113,25 @@ func (s *session) writeMirrorReport(report *admin.MirrorReport, title string, ad
 	})
 }
 
+// newlyStopped returns the topics that were not stopped before the command.
+func newlyStopped(report *admin.MirrorReport) []mirrortag.Outcome {
+	return slices.DeleteFunc(slices.Clone(report.Topics), func(o mirrortag.Outcome) bool {
+		return slices.Contains(report.AlreadyStopped, o.Topic)
+	})
+}
+
+// stopTitle returns the first line of the result of a promotion or a failover.
+func stopTitle(verb string, report *admin.MirrorReport) (title string) {
+	topics, earlier := newlyStopped(report), len(report.AlreadyStopped)
+	if len(topics) > 0 || earlier == 0 {
+		title = verb + " " + reportSize(&admin.MirrorReport{Topics: topics}) + ". "
+	}
+	if earlier > 0 {
+		title += "Mirroring had already stopped for " + human.Count(earlier, "topic") + ". "
+	}
+	return title + "Clients can write to this cluster now."
+}
+
 func reportSize(report *admin.MirrorReport) string {
 	return human.Count(len(report.Topics), "topic") + " with " + human.Count(report.NumPartitions(), "partition")
 }
@@ -127,7 +146,7 @@ func indented(lines []string) (result []string) {
 // definitionLines tells how to start the connectors and queries that the mirror has copied, if there are any.
 func definitionLines(report *admin.MirrorReport) (lines []string) {
 	has := func(prefix string) bool {
-		return slices.ContainsFunc(report.Topics, func(o mirrortag.Outcome) bool {
+		return slices.ContainsFunc(newlyStopped(report), func(o mirrortag.Outcome) bool {
 			return strings.HasPrefix(o.Topic, prefix)
 		})
 	}

@@ -21,6 +21,9 @@ import (
 // partialSuffix ends the name of a file until all its records are durable.
 const partialSuffix = ".partial"
 
+// committedKind is the Kind of the file that is safe to produce again.
+const committedKind = "committed"
+
 // discardSaver is an admin.RecordSaver that writes files for 'moldau produce -i json'. It never overwrites a file.
 type discardSaver struct {
 	fsys vfs.FS
@@ -68,7 +71,7 @@ func createDurableDir(fsys vfs.FS, dir string) error {
 
 // Save implements admin.RecordSaver.
 func (s *discardSaver) Save(r *kgo.Record, isOpen bool) (err error) {
-	kind := "committed"
+	kind := committedKind
 	if isOpen {
 		kind = "uncommitted"
 	} else if kafka.IsInternal(r.Topic) {

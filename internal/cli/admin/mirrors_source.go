@@ -5,8 +5,11 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"maps"
+	"slices"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/spelling"
+	"moldau.dev/moldau/internal/cli/contexts"
 	"moldau.dev/moldau/internal/client/properties"
 	"moldau.dev/moldau/internal/security/ssl"
 )
@@ -32,6 +35,24 @@ func sourceProperties(values map[string]string) (map[string]string, error) {
 		}
 	}
 	return source, nil
+}
+
+// noteUnknownProperties warns of the keys that look like connection properties, but have no effect. It does not print
+// other keys, which may be meant for other clients or be lines of a secret.
+func (s *session) noteUnknownProperties(file string, values map[string]string) {
+	known := []string{contexts.BrokersKey}
+	for _, key := range properties.SecurityKeys() {
+		known = append(known, key.Name)
+	}
+	for _, key := range sortedKeys(values) {
+		switch near, isNear := spelling.Nearest(key, known); {
+		case slices.Contains(known, key):
+		case isNear:
+			s.env.Notef("%s: ignoring the unknown property %s; did you mean %s?", file, key, near)
+		case properties.IsConnectionKey(key):
+			s.env.Notef("%s: ignoring the unknown property %s", file, key)
+		}
+	}
 }
 
 func isStoreKey(key string) bool {

@@ -182,6 +182,9 @@ func callMirror[Args, Result any](
 		if err == nil {
 			result, err = method.ResultOf(resp)
 		}
+		if errors.Is(err, kerr.ClusterAuthorizationFailed) {
+			return result, mirrorDeniedError(method.Name, args)
+		}
 		if !isTemporaryMirrorError(err) || cl.opts.Now().After(deadline) {
 			return result, explainMirrorError(err)
 		}
@@ -230,4 +233,33 @@ func explainMirrorError(err error) error {
 			"'moldau mirrors list' lists the mirrors of this cluster")
 	}
 	return err
+}
+
+// mirrorDeniedError names the permission that a call needs. The broker's message names only the request that carries
+// the call.
+func mirrorDeniedError(method string, args any) error {
+	operation, mirror := "alter", ""
+	switch args := args.(type) {
+	case mirrortag.DescribeArgs:
+		operation, mirror = "describe", args.Mirror
+	case mirrortag.CompareArgs:
+		if args.Spec == nil {
+			mirror = args.Mirror
+		}
+	case mirrortag.Selection:
+		switch method {
+		case mirrortag.Report.Name:
+			operation, mirror = "describe", args.Mirror
+		case mirrortag.Sync.Name, mirrortag.Stop.Name:
+			mirror = args.Mirror
+		}
+	}
+	resource, flag := "cluster", "--cluster"
+	if mirror != "" {
+		resource, flag = "mirror "+mirror, "--mirror "+human.ShellQuote(mirror)
+	}
+	err := client.ExplainError(kerr.ClusterAuthorizationFailed,
+		fmt.Sprintf("the user needs the permission %s on the %s", strings.ToUpper(operation), resource))
+	// The command has no single quotes, because callers would add the denied user's credentials to it.
+	return withHint(err, `an administrator can grant it with "moldau acls allow USER %s %s"`, operation, flag)
 }

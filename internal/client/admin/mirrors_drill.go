@@ -158,7 +158,7 @@ func MirrorSyncProblems(m *mirrortag.Mirror, now time.Time) (problems []string) 
 	case m.Sync.Error != "":
 		problems = append(problems, m.Sync.Error)
 	case m.Sync.SyncedAtMs == 0:
-		problems = append(problems, "the group offsets have not been copied yet")
+		problems = append(problems, "the age of the group offsets is unknown until the next sync")
 	case now.Sub(time.UnixMilli(m.Sync.SyncedAtMs)) > m.Spec.SyncInterval()+maxDrillDelay:
 		problems = append(problems, "the group offsets are from "+timeAndAge(m.Sync.SyncedAtMs, now))
 	}

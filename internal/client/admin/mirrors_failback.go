@@ -1,13 +1,17 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 )
 
@@ -33,6 +37,9 @@ type FailbackPlan struct {
 	put mirrortag.PutArgs
 }
 
+// SourceProperty returns a client property of the mirror's source.
+func (p *FailbackPlan) SourceProperty(key string) string { return p.put.Spec.Source[key] }
+
 // PlanFailback compares local topics with the source, and finds the records that they must discard to follow it. It
 // changes nothing. The same operation resynchronizes a mirror that has stopped or halted.
 func (cl *Client) PlanFailback(ctx context.Context, req FailbackRequest) (_ *FailbackPlan, err error) {
@@ -57,6 +64,10 @@ func (cl *Client) PlanFailback(ctx context.Context, req FailbackRequest) (_ *Fai
 	if err != nil {
 		return nil, err
 	}
+	if isNew && len(differences) == 0 {
+		return nil, withHint(invalidf("there is nothing to fail back, because no local topic can follow this source"),
+			"check --from, or start a new copy with 'moldau mirrors create %s --from SOURCE'", req.Mirror)
+	}
 	if err := checkNoOriginals(differences); err != nil && !req.Force {
 		return nil, err
 	}
@@ -64,23 +75,49 @@ func (cl *Client) PlanFailback(ctx context.Context, req FailbackRequest) (_ *Fai
 		Mirror: req.Mirror, Topics: []mirrortag.Difference{}, Following: []string{},
 		put: mirrortag.PutArgs{Spec: m.Spec, Create: isNew, Restart: len(req.Topics) == 0, AcceptOtherCluster: true},
 	}
-	topics := mirrorTopicsByName(m)
-	for _, d := range differences {
-		if isFollowing(topics[d.Topic], d) {
-			plan.Following = append(plan.Following, d.Topic)
-		} else {
-			plan.Topics = append(plan.Topics, d)
-		}
-		delete(topics, d.Topic)
-	}
-	if len(req.Topics) == 0 && len(topics) > 0 {
-		cl.warnf("these topics stay as they are, because the source does not have them: %s", someOf(sortedKeys(topics)))
+	plan.addTopics(m, differences)
+	if len(req.Topics) == 0 {
+		cl.warnOfOmittedTopics(ctx, m, differences)
 	}
 	cl.warnOfRefills(plan.Topics)
 	if plan.Discards, err = cl.readDiscards(ctx, plan.Topics, nil); err != nil {
 		return nil, err
 	}
 	return plan, nil
+}
+
+func (p *FailbackPlan) addTopics(m *mirrortag.Mirror, differences []mirrortag.Difference) {
+	topics := mirrorTopicsByName(m)
+	for _, d := range differences {
+		if isFollowing(topics[d.Topic], d) {
+			p.Following = append(p.Following, d.Topic)
+		} else {
+			p.Topics = append(p.Topics, d)
+		}
+	}
+}
+
+// warnOfOmittedTopics names the local topics that belong to the mirror or match its patterns, but were not compared.
+func (cl *Client) warnOfOmittedTopics(ctx context.Context, m *mirrortag.Mirror, compared []mirrortag.Difference) {
+	matches, filterErr := m.Spec.Topics.Compile()
+	local, listErr := kmsg.NewPtrMetadataRequest().RequestWith(ctx, cl.kgo)
+	if err := cmp.Or(filterErr, listErr); err != nil {
+		cl.warnf("cannot check for topics that the source does not have: %v", err)
+		return
+	}
+	omitted := mirrorTopicsByName(m)
+	for _, t := range local.Topics {
+		if t.Topic != nil && !kafka.IsInternal(*t.Topic) && matches(*t.Topic) {
+			omitted[*t.Topic] = mirrortag.Topic{}
+		}
+	}
+	for _, d := range compared {
+		delete(omitted, d.Topic)
+	}
+	if len(omitted) > 0 {
+		cl.warnf("these topics stay as they are, because the source lacks them or another mirror copies them: %s",
+			someOf(sortedKeys(omitted)))
+	}
 }
 
 func (cl *Client) warnOfRefills(differences []mirrortag.Difference) {
@@ -112,10 +149,14 @@ func checkNoOriginals(differences []mirrortag.Difference) error {
 	if len(names) == 0 {
 		return nil
 	}
-	err := invalidf("this cluster seems to have the original of %s, because the source has not failed over from it",
+	err := invalidf("this cluster may still be the active one for %s: the source has not taken over from it",
 		someOf(names))
+	discarded := "no records"
+	if offsets > 0 {
+		discarded = "up to " + human.Count(offsets, "record")
+	}
 	return withHint(err, "run the command against the cluster that is to become the standby; if that is this one, "+
-		"--force makes the topics read-only and discards up to %s", human.Count(offsets, "record"))
+		"--force makes the topics read-only and discards %s", discarded)
 }
 
 // isFollowing reports whether a topic follows the source, or will do so without a further call.
@@ -154,6 +195,7 @@ func (cl *Client) Failback(ctx context.Context, plan *FailbackPlan, saver Record
 		sel.Topics = append(sel.Topics, d.Topic)
 	}
 	if len(sel.Topics) > 0 {
+		defer cl.warnIfFailbackInterrupted(ctx)
 		if _, err := callMirror(ctx, cl, mirrortag.Freeze, sel); err != nil {
 			return err
 		}
@@ -174,6 +216,13 @@ func (cl *Client) Failback(ctx context.Context, plan *FailbackPlan, saver Record
 		cl.warnf("the group offsets have not been copied yet: %v", err)
 	}
 	return nil
+}
+
+// warnIfFailbackInterrupted uses a warning, because an interrupted command does not print its error.
+func (cl *Client) warnIfFailbackInterrupted(ctx context.Context) {
+	if ctx.Err() != nil {
+		cl.warnf("interrupted: the topics may stay frozen and read-only; repeat the command to continue")
+	}
 }
 
 func (cl *Client) saveAndResume(

@@ -17,6 +17,8 @@ type MirrorReport struct {
 	Topics []mirrortag.Outcome `json:"topics"`
 	// Problems lists what the mirror could not copy. Only FailoverMirror sets it.
 	Problems []mirrortag.Problem `json:"problems,omitempty"`
+	// AlreadyStopped names the topics that were writable before the call of FailoverMirror or PromoteMirror.
+	AlreadyStopped []string `json:"alreadyStopped,omitempty"`
 	// Readiness is set only by a dry run of PromoteMirror.
 	Readiness *mirrortag.Readiness `json:"readiness,omitempty"`
 	// Late is set only by PromoteMirror.
@@ -102,7 +104,8 @@ func (r *MirrorReport) offsetFindings(now time.Time) (findings []string) {
 		}
 	}
 	if len(syncedAt) > 0 {
-		findings = append(findings, fmt.Sprintf("The group offsets are from %s. Consumers repeat what they read later.",
+		findings = append(findings, fmt.Sprintf(
+			"The group offsets are from %s. Records consumed since then are delivered again.",
 			timeAndAge(slices.Min(syncedAt), now)))
 	}
 	findings = appendFinding(findings, "The age of the group offsets is unknown for %s.", undated)

@@ -41,10 +41,20 @@ func (cl *Client) FailoverMirror(ctx context.Context, req StopMirrorRequest) (_ 
 		cl.warnf("the report lacks the topics and groups that the mirror could not copy: %v", statusErr)
 		return report, nil
 	}
+	report.AlreadyStopped = stoppedTopics(before)
 	report.Problems = slices.DeleteFunc(before.Sync.Problems, func(p mirrortag.Problem) bool {
 		return len(req.Topics) > 0 && p.Topic != "" && !slices.Contains(req.Topics, p.Topic)
 	})
 	return report, nil
+}
+
+func stoppedTopics(m *mirrortag.Mirror) (names []string) {
+	for _, t := range m.Topics {
+		if t.State == mirrortag.Stopped {
+			names = append(names, t.Name)
+		}
+	}
+	return names
 }
 
 func (cl *Client) stopMirror(ctx context.Context, req StopMirrorRequest) (*MirrorReport, error) {
@@ -81,6 +91,7 @@ func (cl *Client) PromoteMirror(ctx context.Context, req StopMirrorRequest) (_ *
 	if err != nil {
 		return nil, err
 	}
+	report.AlreadyStopped = stoppedTopics(before)
 	if req.DryRun {
 		report.Readiness = &readiness
 		return report, nil
@@ -121,9 +132,11 @@ func (cl *Client) awaitReadiness(ctx context.Context, req StopMirrorRequest) (mi
 	}
 }
 
+// describeObstacles prefers an obstacle with a hint, because the user must act to remove it.
 func describeObstacles(obstacles []mirrortag.Problem) string {
-	text := obstacles[0].Message
-	if hint := obstacles[0].Hint; hint != "" {
+	i := max(slices.IndexFunc(obstacles, func(p mirrortag.Problem) bool { return p.Hint != "" }), 0)
+	text := obstacles[i].Message
+	if hint := obstacles[i].Hint; hint != "" {
 		text += "; " + hint
 	}
 	if len(obstacles) > 1 {

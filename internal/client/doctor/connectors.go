@@ -41,6 +41,12 @@ type instanceStatus struct {
 	State, Trace string
 }
 
+// awaitsResume reports whether a connector is stopped because it comes from another cluster, and can be resumed. While
+// a mirror still copies the connector, the worker's trace says that it is read-only.
+func (s instanceStatus) awaitsResume() bool {
+	return s.State == "STOPPED" && s.Trace != "" && !strings.HasSuffix(s.Trace, "read-only")
+}
+
 // connectors returns the connectors of a Connect worker by name.
 func (s Service) connectors(ctx context.Context) (all map[string]Connector, _ error) {
 	err := s.send(ctx, http.MethodGet, "/connectors?expand=status&expand=explain", nil, &all)
@@ -56,7 +62,7 @@ func checkConnectors(e *examination) {
 		for _, failure := range e.Connectors.Value[name].failures(name) {
 			failed.add(name, failure)
 		}
-		if s := e.Connectors.Value[name].Status.Connector; s.State == "STOPPED" && s.Trace != "" {
+		if s := e.Connectors.Value[name].Status.Connector; s.awaitsResume() {
 			copied.add(name, name+": "+s.Trace)
 		}
 		for _, alert := range e.Connectors.Value[name].alerts(name) {

@@ -24,6 +24,9 @@ func mirrorScenarios() []scenario {
 		{"a mirror after a failover", with(func(m *mirrortag.Mirror) {
 			m.IsStopped, m.Sync.SyncedAtMs, m.Topics[0].State = true, 0, mirrortag.Stopped
 		}), "", ""},
+		{"a connector of a standby", withConnectors(`{"a": {"explain": {"name": "a"}, "status": {"connector":
+			{"state": "STOPPED", "trace": "a mirror copies it from another cluster, so it is read-only"}}}}`), "", ""},
+		{"offsets of unknown age", with(func(m *mirrortag.Mirror) { m.Sync.SyncedAtMs = 0 }), warning, "is unknown"},
 		{"a halted partition", with(func(m *mirrortag.Mirror) {
 			m.Topics[0].Lag = mirrortag.UnknownLag
 			m.Topics[0].Partitions = []mirrortag.Partition{{Halt: mirrortag.Diverged}}

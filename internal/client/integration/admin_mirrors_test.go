@@ -106,6 +106,29 @@ func TestFailbackSavesAllCommittedRecordsBeforeItTruncates(t *testing.T) {
 	p.east.WantRecords("orders", "common", "new")
 }
 
+func TestInterruptedFailbackWarnsOfFrozenTopics(t *testing.T) {
+	t.Parallel()
+	p := startStandbyPair(t)
+	p.east.Produce("orders", "common")
+	p.awaitEnd(p.west, "orders", 1)
+	must.Get(p.standby.FailoverMirror(t.Context(), admin.StopMirrorRequest{Selection: p.all}))
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	var warnings string
+	old := admin.New(p.east.Client(), admin.Options{
+		OnWarning: func(message string) { warnings += message },
+		OnProgress: func(status string) {
+			if strings.Contains(status, "frozen") {
+				cancel()
+			}
+		},
+	})
+	plan := must.Get(old.PlanFailback(ctx, admin.FailbackRequest{Selection: p.all, Spec: p.specFor(p.west)}))
+	if err := old.Failback(ctx, plan, new(valueSaver)); err == nil || !strings.Contains(warnings, "stay frozen") {
+		t.Errorf("got the error %v and the warnings %q", err, warnings)
+	}
+}
+
 func TestPromotionReportsRecordsThatTheSourceReceivesTooLate(t *testing.T) {
 	t.Parallel()
 	p := startStandbyPair(t)

@@ -276,7 +276,8 @@ func (h *herder) localStatus(t *localTask) api.InstanceStatus {
 	return status
 }
 
-// mirroredTrace is the reason for which the connectors of a standby cluster are stopped.
+// mirroredTrace is the reason for which the connectors of a standby cluster are stopped. The doctor recognizes it by
+// its last word.
 const mirroredTrace = "a mirror copies it from another cluster, so it is read-only"
 
 // connectorStatus derives the status of a connector from its configuration.
