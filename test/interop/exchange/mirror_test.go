@@ -147,7 +147,7 @@ func (w *writer) allowMirror(ctx context.Context) {
 	check(w.t, errors.Join(err, users.Error()), "create the user")
 	for _, acls := range []*kadm.ACLBuilder{
 		kadm.NewACLs().Topics("*").Operations(kadm.OpRead, kadm.OpDescribeConfigs),
-		kadm.NewACLs().Groups("*").Operations(kadm.OpDescribe),
+		kadm.NewACLs().Groups("*").Operations(kadm.OpDescribe, kadm.OpDescribeConfigs),
 	} {
 		acls.Allow("User:" + mirrorName).ResourcePatternType(kadm.ACLPatternLiteral)
 		results, err := w.adm.CreateACLs(ctx, acls)
