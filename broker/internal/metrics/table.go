@@ -825,31 +825,45 @@ var metrics = [numMetrics]metric{
 	backupFailures: {"moldau_backup_failures_total", nil, counter, "Backups that this broker has led and that failed."},
 
 	mirrorLagRecords: {
-		"moldau_mirror_lag_records", []string{"mirror", "topic"}, gauge,
+		"moldau_mirror_lag_records",
+		[]string{"mirror", "topic"},
+		gauge,
 		"Offsets of the source that the partitions led by this broker lack. Absent while the lag is unknown.",
 	},
 	mirrorLagSeconds: {
-		"moldau_mirror_lag_seconds", []string{"mirror", "topic"}, gauge,
+		"moldau_mirror_lag_seconds",
+		[]string{"mirror", "topic"},
+		gauge,
 		"Estimated age of the oldest record that these partitions lack. Absent while the lag is unknown.",
 	},
 	mirrorPartitions: {
-		"moldau_mirror_partitions", []string{"mirror", "state"}, gauge,
+		"moldau_mirror_partitions",
+		[]string{"mirror", "state"},
+		gauge,
 		"Mirrored partitions led by this broker: copying, halted, paused by a failover or failback, or of unknown lag.",
 	},
 	mirrorBytes: {
-		"moldau_mirror_bytes_total", []string{"mirror"}, counter,
+		"moldau_mirror_bytes_total",
+		[]string{"mirror"},
+		counter,
 		"Bytes of record batches that this broker has copied from the source.",
 	},
 	mirrorSkipped: {
-		"moldau_mirror_skipped_offsets_total", []string{"mirror"}, counter,
+		"moldau_mirror_skipped_offsets_total",
+		[]string{"mirror"},
+		counter,
 		"Offsets that the source deleted before this broker could copy them.",
 	},
 	mirrorSyncAge: {
-		"moldau_mirror_sync_age_seconds", []string{"mirror"}, gauge,
+		"moldau_mirror_sync_age_seconds",
+		[]string{"mirror"},
+		gauge,
 		"Age of the copied group offsets. Only the broker that coordinates the mirror has this metric.",
 	},
 	mirrorSyncProblems: {
-		"moldau_mirror_sync_problems", []string{"mirror"}, gauge,
+		"moldau_mirror_sync_problems",
+		[]string{"mirror"},
+		gauge,
 		"Topics, settings, groups and ACLs that could not be copied. Only the coordinator has this metric.",
 	},
 

@@ -175,10 +175,13 @@ func callMirror[Args, Result any](
 	deadline := cl.opts.Now().Add(cl.opts.RequestTimeout)
 	for retry := 0; ; retry++ {
 		broker, err := cl.chooseMirrorBroker(ctx, retry)
-		if err != nil {
-			return result, err
+		if err != nil && retry == 0 {
+			return result, err // The address is probably wrong.
 		}
-		resp, err := broker.Request(ctx, req)
+		var resp kmsg.Response
+		if err == nil {
+			resp, err = broker.Request(ctx, req)
+		}
 		if err == nil {
 			result, err = method.ResultOf(resp)
 		}

@@ -64,7 +64,7 @@ func (cl *Client) PlanFailback(ctx context.Context, req FailbackRequest) (_ *Fai
 	if err != nil {
 		return nil, err
 	}
-	if isNew && len(differences) == 0 {
+	if req.Spec != nil && len(differences) == 0 && (isNew || len(m.Topics) > 0) {
 		return nil, withHint(invalidf("there is nothing to fail back, because no local topic can follow this source"),
 			"check --from, or start a new copy with 'moldau mirrors create %s --from SOURCE'", req.Mirror)
 	}
