@@ -25,7 +25,7 @@ func TestFailoverFindingsAreCompleteAndShort(t *testing.T) {
 	text := strings.Join(report.Findings(time.UnixMilli(10_000)), "\n")
 	for _, want := range []string{
 		"2000 records, in t0-0 from offset 5", "(9s ago) may be missing", "any age may be missing in t0-1", "4 in t0-0",
-		"t0-1 (diverged)", "(8s ago). Consumers", "offsets are ahead", "aborted: producer 7",
+		"t0-1 (diverged)", "(8s ago). Records", "offsets are ahead", "aborted: producer 7",
 		"Transactions have arrived in part: producer 8", "may have arrived in part: producer 9", "995 more problems",
 	} {
 		if !strings.Contains(text, want) || len(text) > 2000 {
