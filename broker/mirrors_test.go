@@ -1,0 +1,126 @@
+package broker
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/testport"
+	"moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
+	"moldau.dev/moldau/internal/objstore/memstore"
+)
+
+// testMirror is the mirror east, which copies the only partition of the topic orders.
+type testMirror struct {
+	*admin.Client
+	mirrortag.Selection
+	t     *testing.T
+	spec  mirrortag.Spec
+	saved int
+}
+
+func newTestMirror(standby, source *testNode) *testMirror {
+	return &testMirror{
+		Client: admin.New(standby.client(), admin.Options{}), Selection: mirrortag.Selection{Mirror: "east"},
+		t: standby.t, spec: mirrortag.Spec{
+			Name: "east", SyncIntervalMs: 20,
+			Source: map[string]string{"bootstrap.servers": source.Addr("PLAINTEXT").String()},
+		},
+	}
+}
+
+func startTestMirror(standby, source *testNode) *testMirror {
+	m := newTestMirror(standby, source)
+	must.OK(m.t, m.PutMirror(m.t.Context(), mirrortag.PutArgs{Spec: m.spec, Create: true}))
+	return m
+}
+
+func (m *testMirror) await(end int64, halt mirrortag.Halt) {
+	m.t.Helper()
+	args := mirrortag.DescribeArgs{Selection: m.Selection, Partitions: true}
+	must.Eventually(m.t, fmt.Sprintf("the copy ends at %d with the halt %q", end, halt), func() error {
+		got := must.Get(m.DescribeMirror(m.t.Context(), args))
+		for _, t := range got.Topics {
+			if t.Name == "orders" && t.Partitions[0].End == end && t.Partitions[0].Halt == halt {
+				return nil
+			}
+		}
+		return fmt.Errorf("%+v", got)
+	})
+}
+
+func (m *testMirror) Commit() error { return nil }
+
+func (m *testMirror) Save(*kgo.Record, bool) error {
+	m.saved++
+	return nil
+}
+
+func (m *testMirror) failback(force bool, wantSaved int) {
+	m.t.Helper()
+	request := admin.FailbackRequest{Selection: m.Selection, Spec: &m.spec, Force: force}
+	must.OK(m.t, m.Failback(m.t.Context(), must.Get(m.PlanFailback(m.t.Context(), request)), m))
+	if m.saved != wantSaved {
+		m.t.Errorf("saved %d records, want %d", m.saved, wantSaved)
+	}
+}
+
+func TestMirrorHaltsAfterItsSourceIsRestored(t *testing.T) {
+	t.Parallel()
+	store, listeners := memstore.New(), []string{
+		"listeners=PLAINTEXT://" + testport.Address(t) + ",CONTROLLER://localhost:0",
+		"controller.quorum.bootstrap.servers=localhost:0",
+	}
+	source := startBackupNode(t, store, listeners...)
+	source.createTopic("orders", 1, nil)
+	source.produce("orders", 0, 3)
+	createBackup(t, source.client())
+	source.produce("orders", 3, 2)
+	m := startTestMirror(startNode(t), source)
+	m.await(5, "")
+
+	source.stop()
+	restored := startBackupNode(t, store, slices.Concat(listeners, drillSettings)...)
+	restored.produce("orders", 3, 4)
+	m.await(5, mirrortag.OtherCluster)
+	m.failback(false, 2)
+	m.await(7, "")
+}
+
+func TestRestoredStandbyNamesItsCopiesAndCanFollowAgain(t *testing.T) {
+	t.Parallel()
+	store := memstore.New()
+	source, standby := startNode(t), startBackupNode(t, store)
+	source.createTopic("orders", 1, nil)
+	source.produce("orders", 0, 3)
+	startTestMirror(standby, source).await(3, "")
+	createBackup(t, standby.client())
+
+	restored := startBackupNode(t, store, drillSettings...)
+	if got := restored.shared.restored.Mirrored; !slices.Equal(got, []string{"orders"}) {
+		t.Errorf("the report names %v as mirrored", got)
+	}
+	source.produce("orders", 3, 2)
+	m := newTestMirror(restored, source)
+	m.failback(true, 0)
+	m.await(5, "")
+	checkContiguous(t, "orders", restored.consume("orders", 5), 5)
+}
+
+func TestPromotionWaitsForAPreparedTransaction(t *testing.T) {
+	t.Parallel()
+	source := startNode(t, twoPhaseSettings...)
+	source.createTopic("orders", 1, nil)
+	prepareOrder(t, source)
+	m := startTestMirror(startNode(t), source)
+	m.await(1, "")
+	report := must.Get(m.PromoteMirror(t.Context(), admin.StopMirrorRequest{Selection: m.Selection, DryRun: true}))
+	if got := fmt.Sprint(report.Readiness.Waiting); !strings.Contains(got, "two-phase commit") {
+		t.Errorf("the promotion waits for %s", got)
+	}
+}
