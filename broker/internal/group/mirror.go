@@ -46,14 +46,15 @@ func (s *Service) ImportMirrored(ctx context.Context, saved Saved) error {
 			e.next.Offset, e.next.LeaderEpoch, e.next.Metadata = e.old.Offset, e.old.LeaderEpoch, e.old.Metadata
 		}
 		isSame := e.exists && e.old.Offset == e.next.Offset
-		isLocal := e.exists && !e.old.IsMirrored && e.old.CommitTimestamp >= e.topic.SinceMs
+		// A client that has outlived a failback can still commit its position among the discarded records. Its leader
+		// epoch is from before the failover. An equal offset is replaced too, because of its epoch and metadata.
+		isStale := e.old.LeaderEpoch >= 0 && e.next.LeaderEpoch-e.old.LeaderEpoch >= kafka.RestoreEpochGap/2
+		isLocal := e.exists && !e.old.IsMirrored && e.old.CommitTimestamp >= e.topic.SinceMs && !isStale
 		switch {
 		case e.topic.State != mirrortag.Mirroring:
 			return false
-		case e.isInUse, isLocal && e.old.Offset >= e.next.Offset:
-			if !isSame {
-				conflict = ErrUsedLocally
-			}
+		case !isSame && (e.isInUse || isLocal && e.old.Offset > e.next.Offset):
+			conflict = ErrUsedLocally
 			return false
 		}
 		// Write an unchanged offset again from time to time, so that most of its retention remains after a failover.

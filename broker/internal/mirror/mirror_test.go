@@ -510,3 +510,22 @@ func TestPatternWithoutMatchIsReported(t *testing.T) {
 	must.OK(t, standby.admin.PutMirror(t.Context(), mirrortag.PutArgs{Spec: spec, Create: true}))
 	standby.awaitProblem(`"order*" matches no topic`)
 }
+
+func TestCommitFromBeforeAFailbackIsReplaced(t *testing.T) {
+	source, standby := startPair(t)
+	standby.mirror(source)
+	standby.awaitEnd("a", 0)
+	standby.failover()
+	standby.Produce("a", "0", "1", "2")
+	want := kadm.Offset{Topic: "a", At: 1, LeaderEpoch: standby.Records("a", 3)[0].LeaderEpoch, Metadata: "new"}
+	must.OK(t, standby.kadm.CommitAllOffsets(t.Context(), "g", kadm.Offsets{"a": {0: want}}))
+	source.Produce("a", "late 0", "late 1")
+	source.follow(standby, "late 0", "late 1")
+	for _, stale := range []kadm.Offset{{Topic: "a", At: 1, LeaderEpoch: -1}, {Topic: "a", At: 2, LeaderEpoch: 0}} {
+		must.OK(t, source.kadm.CommitAllOffsets(t.Context(), "g", kadm.Offsets{"a": {0: stale}}))
+		must.Eventually(t, "the source's offset returns", func() bool {
+			got := must.Get(source.kadm.FetchOffsets(t.Context(), "g"))["a"][0]
+			return got.At == want.At && got.LeaderEpoch == want.LeaderEpoch && got.Metadata == want.Metadata
+		})
+	}
+}
