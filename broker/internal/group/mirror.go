@@ -27,7 +27,7 @@ const offsetsPerWrite = 200
 
 // ImportMirrored stores the offsets that a mirror has read from its source, for a group that this broker coordinates.
 // It skips the topics that are no longer mirrored. It does not change the offsets that local members are using, and
-// does not move back an offset that a local client has committed since the mirroring began. For
+// does not move back an offset that a local client has committed, except after a failback. For
 // kafka.UnknownOffset, it only renews the retention of the offset that it has stored before.
 func (s *Service) ImportMirrored(ctx context.Context, saved Saved) error {
 	isTooLong := func(o SavedOffset) bool { return len(o.Metadata) > math.MaxInt16 }
@@ -46,10 +46,10 @@ func (s *Service) ImportMirrored(ctx context.Context, saved Saved) error {
 			e.next.Offset, e.next.LeaderEpoch, e.next.Metadata = e.old.Offset, e.old.LeaderEpoch, e.old.Metadata
 		}
 		isSame := e.exists && e.old.Offset == e.next.Offset
-		// A client that has outlived a failback can still commit its position among the discarded records. Its leader
-		// epoch is from before the failover. An equal offset is replaced too, because of its epoch and metadata.
-		isStale := e.old.LeaderEpoch >= 0 && e.next.LeaderEpoch-e.old.LeaderEpoch >= kafka.RestoreEpochGap/2
-		isLocal := e.exists && !e.old.IsMirrored && e.old.CommitTimestamp >= e.topic.SinceMs && !isStale
+		// After a truncation, the source's offset takes precedence, because a client that is still running can commit
+		// its position among the discarded records. An equal offset is always replaced, because of its metadata.
+		wasTruncated := e.topic.EmptyAtMs == 0
+		isLocal := e.exists && !e.old.IsMirrored && e.old.CommitTimestamp >= e.topic.SinceMs && !wasTruncated
 		switch {
 		case e.topic.State != mirrortag.Mirroring:
 			return false

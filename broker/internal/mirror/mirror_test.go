@@ -521,8 +521,8 @@ func TestCommitFromBeforeAFailbackIsReplaced(t *testing.T) {
 	must.OK(t, standby.kadm.CommitAllOffsets(t.Context(), "g", kadm.Offsets{"a": {0: want}}))
 	source.Produce("a", "late 0", "late 1")
 	source.follow(standby, "late 0", "late 1")
-	for _, stale := range []kadm.Offset{{Topic: "a", At: 1, LeaderEpoch: -1}, {Topic: "a", At: 2, LeaderEpoch: 0}} {
-		must.OK(t, source.kadm.CommitAllOffsets(t.Context(), "g", kadm.Offsets{"a": {0: stale}}))
+	for _, stale := range []int64{1, 2} {
+		source.commit("g", stale)
 		must.Eventually(t, "the source's offset returns", func() bool {
 			got := must.Get(source.kadm.FetchOffsets(t.Context(), "g"))["a"][0]
 			return got.At == want.At && got.LeaderEpoch == want.LeaderEpoch && got.Metadata == want.Metadata

@@ -4,6 +4,7 @@ package mirrortest
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -46,12 +47,16 @@ func FailBack(t *testing.T, standby *kgo.Client, source string) *Mirror {
 	return m
 }
 
-// Promote waits until the source is idle and nothing is missing, and then fails over. It ignores consumers.
+// Promote waits until the source is idle and nothing is missing, and then fails over. It ignores the members of
+// groups in the source, but waits for local members to leave, because they keep the offsets from being copied.
 func (m *Mirror) Promote() {
 	m.t.Helper()
 	must.Eventually(m.t, "the mirror lacks nothing", func() error {
 		r := call(m, mirrortag.Sync, m.all)
-		if problems := slices.Concat(r.Blocked, r.Waiting); len(problems) > 0 {
+		local := slices.DeleteFunc(r.Consumers, func(p mirrortag.Problem) bool {
+			return strings.HasSuffix(p.Message, "has members in the source")
+		})
+		if problems := slices.Concat(r.Blocked, r.Waiting, local); len(problems) > 0 {
 			return fmt.Errorf("it reports %v", problems)
 		}
 		return nil
