@@ -155,7 +155,7 @@ func DescribeGroup(static *Static, dynDefault, dynBroker, group map[string]strin
 	for i := range groupDef.keys {
 		k := &groupDef.keys[i]
 		_, own := group[k.Name]
-		if k.Internal && !own && !d.setOnBroker(k) {
+		if (k.Internal || k.MoldauOnly) && !own && !d.setOnBroker(k) {
 			continue
 		}
 		e := Entry{Name: k.Name, Value: formatRedacted(v[k.Name], false), Type: k.Type, Doc: k.doc(v[k.Name])}

@@ -27,6 +27,8 @@ type Group struct {
 	StreamsAcceptableRecoveryLag    int64         // streams.acceptable.recovery.lag
 	DeadLetterQueueTopicName        string        // errors.deadletterqueue.topic.name
 	DeadLetterQueueCopyRecordEnable bool          // errors.deadletterqueue.copy.record.enable
+
+	Queue GroupQueue
 }
 
 // ResolveGroup returns the configuration of a group with the given overrides. Values are clamped to the broker's
@@ -75,6 +77,7 @@ func newGroup(v values) *Group {
 		StreamsAcceptableRecoveryLag:    v.int64("streams.acceptable.recovery.lag"),
 		DeadLetterQueueTopicName:        v.text("errors.deadletterqueue.topic.name"),
 		DeadLetterQueueCopyRecordEnable: v.bool("errors.deadletterqueue.copy.record.enable"),
+		Queue:                           groupQueue(v),
 	}
 }
 

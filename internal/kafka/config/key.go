@@ -113,9 +113,10 @@ var (
 	moldauDef = newDef(moldauKeys, restartKeys, balancerKeys, scrubKeys, objectStoreKeys, sslFileKeys,
 		backupKeys, backgroundKeys, icebergKeys, httpKeys, connectKeys, sqlKeys, auditKeys, disklessKeys)
 	// dynamicQuotaDef holds the broker keys that exist only as dynamic configs.
-	dynamicQuotaDef  = newDef(dynamicQuotaKeys)
-	topicDef         = newDef(topicKeys, schemaKeys, icebergTopicKeys, disklessTopicKeys)
-	groupDef         = newDef(groupKeys).markUnsupported(func(l *unsupportedFeature) []string { return l.group })
+	dynamicQuotaDef = newDef(dynamicQuotaKeys)
+	topicDef        = newDef(topicKeys, schemaKeys, icebergTopicKeys, disklessTopicKeys, queueTopicKeys)
+	groupDef        = newDef(groupKeys, queueGroupKeys).markUnsupported(
+		func(l *unsupportedFeature) []string { return l.group })
 	clientMetricsDef = newDef(clientMetricsKeys)
 )
 

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -55,6 +56,7 @@ type Topic struct {
 	Schemas SchemaValidation
 	Tier    TopicTier
 	Table   tableconfig.Topic
+	Queue   TopicQueue
 }
 
 // Cleanup is a topic's cleanup policy. If neither field is set, records are retained forever.
@@ -116,6 +118,9 @@ func topicValues(broker values, topic map[string]string) values {
 			}
 		}
 	}
+	if v.text(DelayTargetKey) != "" {
+		maps.Copy(v, delayTopicValues)
+	}
 	resolveDiskless(broker, v, topic)
 	return v
 }
@@ -170,6 +175,7 @@ func newTopic(v values) *Topic {
 	}
 	t.Tier = topicTier(v, t.Cleanup)
 	t.Table = topicTable(v)
+	t.Queue = topicQueue(v)
 	if v.text("message.timestamp.type") == LogAppendTime.String() {
 		t.TimestampType = LogAppendTime
 	}

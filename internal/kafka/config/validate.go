@@ -63,7 +63,11 @@ func validateTopic(broker values, existing, topic map[string]string) error {
 	if err := topicDef.checkNames(topic, kerr.InvalidConfig, "Unknown topic config name"); err != nil {
 		return err
 	}
-	if _, err := topicDef.parseAll(topic); err != nil {
+	own, err := topicDef.parseAll(topic)
+	if err != nil {
+		return invalidConfig(err)
+	}
+	if err := checkDelayTopic(existing, own); err != nil {
 		return invalidConfig(err)
 	}
 	v := topicValues(broker, topic)

@@ -130,12 +130,30 @@ const UserCreatedTag = 20_111
 // mirror has copied from another cluster.
 const MirroredOffsetTag = 20_181
 
+// ShareStateTag is a tagged field of the records in __share_group_state, and of the requests that read and write them.
+// It holds a share partition's state for retries and expiry. Package sharestate defines the payload.
+const ShareStateTag = 20_200
+
 // RemoteSegmentTag is a tagged field of the records in __remote_log_metadata. Package remotemeta defines the payloads.
 const RemoteSegmentTag = 20_081
 
 // DisklessFeature is a feature in the registration of a broker that can serve diskless topics (ADR 25). It is never
 // finalized, so it does not keep Apache Kafka from reading the metadata.
 const DisklessFeature = "moldau.diskless.version"
+
+// DelayFeature is like DisklessFeature, for a broker that can serve delay topics (ADR 26).
+const DelayFeature = "moldau.delay.version"
+
+// The 2⁵⁶ producer IDs from FirstDelayProducerID on are reserved for the deliveries from delay topics (ADR 26).
+const (
+	FirstDelayProducerID = 0x5d << 56
+	NumDelayProducerIDs  = 1 << 56
+)
+
+// IsDelayProducer reports whether a producer ID is reserved for the deliveries from delay topics.
+func IsDelayProducer[ID ~int64](id ID) bool {
+	return id&^(NumDelayProducerIDs-1) == FirstDelayProducerID
+}
 
 // AddressTokenPrefix is a prefix of the client software version in ApiVersions (KIP-511). It indicates that the field
 // holds a token that identifies an end user's IP address. Moldau's HTTP services send this token when they connect on

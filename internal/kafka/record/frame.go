@@ -85,13 +85,16 @@ func (f *frame) record(payload []byte, headers []Header) Record {
 	}
 	r.Headers = headers[:0]
 	at := f.headersAt
-	for range f.headers {
+	for i := range int(f.headers) {
 		_, begin, end := readLength(payload, at)
 		length, valueAt, next := readLength(payload, end)
-		r.Headers = append(r.Headers, Header{
-			Key:   string(payload[begin:end]),
-			Value: nullable(payload, valueAt, length),
-		})
+		h := Header{Value: nullable(payload, valueAt, length)}
+		if i < len(headers) && headers[i].Key == string(payload[begin:end]) {
+			h.Key = headers[i].Key // Most records have the header keys of the previous one, which saves an allocation.
+		} else {
+			h.Key = string(payload[begin:end])
+		}
+		r.Headers = append(r.Headers, h)
 		at = next
 	}
 	return r

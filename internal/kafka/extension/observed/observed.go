@@ -172,6 +172,10 @@ type Queue struct {
 	// are currently locked by its members.
 	Lag      int64 `json:"lag"`
 	Acquired int64 `json:"acquired"`
+	// Retrying is the part of Lag that waits for the end of a back-off.
+	Retrying int64 `json:"retrying"`
+	// ExpiredRecords counts the records that the group has skipped because of their age or their expires-at header.
+	ExpiredRecords int64 `json:"expiredRecords"`
 	// AcquiredBy is the ID of the member that has acquired the record at StartOffset, if any. Deliveries is that
 	// record's delivery count.
 	AcquiredBy string `json:"acquiredBy"`

@@ -1,0 +1,147 @@
+package config
+
+import (
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// DelayTargetKey is the topic key that makes a topic a delay topic (ADR 26).
+const DelayTargetKey = "moldau.delay.target"
+
+var queueTopicKeys = []Key{
+	{
+		Name: "moldau.queue.enable", Type: Boolean, Default: false, Importance: Medium, MoldauOnly: true,
+		Doc: "Whether share groups skip records whose expires-at header has passed, and delay topics may deliver to " +
+			"this topic. The topic then rejects a malformed expires-at, and any deliver-at or deliver-after.",
+	},
+	{
+		Name: DelayTargetKey, Type: String, Default: "", Importance: Medium, MoldauOnly: true,
+		Doc: "The topic that receives each record of this topic when its deliver-at or deliver-after header is due. " +
+			"It can be set only when the topic is created, and implies cleanup.policy=compact.",
+	},
+	{
+		Name: "moldau.delay.max.records", Type: Long, Default: int64(10_000_000), Validator: atLeast(1),
+		Importance: Low, MoldauOnly: true,
+		Doc: "The maximum number of records that wait in a delay topic. Each partition has an equal share.",
+	},
+}
+
+var queueGroupKeys = []Key{
+	{
+		Name: "moldau.share.retry.backoff.ms", Type: Int, Default: int32(0), Validator: atLeast(0),
+		Importance: Medium, MoldauOnly: true,
+		Doc: "The time in milliseconds for which a record waits after its first failed delivery. With 0, a record is " +
+			"delivered again at once.",
+	},
+	{
+		Name: "moldau.share.retry.backoff.multiplier", Type: Double, Default: 2.0, Validator: between{1, 100},
+		Importance: Low, MoldauOnly: true,
+		Doc: "The factor by which the back-off grows with each further failed delivery.",
+	},
+	{
+		Name: "moldau.share.retry.backoff.max.ms", Type: Int, Default: int32(900_000), Validator: atLeast(1),
+		Importance: Low, MoldauOnly: true,
+		Doc: "The time in milliseconds at which the back-off stops growing. The back-off is never shorter than " +
+			"moldau.share.retry.backoff.ms.",
+	},
+	{
+		Name: "moldau.share.retry.backoff.jitter", Type: Double, Default: 0.2, Validator: between{0, 1},
+		Importance: Low, MoldauOnly: true,
+		Doc: "The largest fraction by which a back-off is extended at random, up to its maximum.",
+	},
+	{
+		Name: "moldau.share.record.max.age.ms", Type: Long, Default: int64(0), Validator: atLeast(0),
+		Importance: Medium, MoldauOnly: true,
+		Doc: "The time in milliseconds after a record's timestamp from which the share group skips the record. " +
+			"With 0, there is no limit.",
+	},
+	{
+		Name: "moldau.share.expired.deadletter.enable", Type: Boolean, Default: false, Importance: Low,
+		MoldauOnly: true,
+		Doc:        "Whether expired records are written to the group's dead-letter topic.",
+	},
+}
+
+// TopicQueue holds a topic's settings for delayed delivery and expiry.
+type TopicQueue struct {
+	Enabled     bool   // moldau.queue.enable
+	DelayTarget string // moldau.delay.target
+	MaxDelayed  int64  // moldau.delay.max.records
+}
+
+// IsDelayTopic reports whether the topic's records wait for their delivery to another topic.
+func (q *TopicQueue) IsDelayTopic() bool { return q.DelayTarget != "" }
+
+func topicQueue(v values) TopicQueue {
+	return TopicQueue{
+		Enabled:     v.bool("moldau.queue.enable"),
+		DelayTarget: v.text(DelayTargetKey),
+		MaxDelayed:  v.int64("moldau.delay.max.records"),
+	}
+}
+
+// GroupQueue holds a share group's settings for retries and expiry.
+type GroupQueue struct {
+	Backoff           time.Duration // moldau.share.retry.backoff.ms
+	BackoffMultiplier float64       // moldau.share.retry.backoff.multiplier
+	MaxBackoff        time.Duration // moldau.share.retry.backoff.max.ms
+	BackoffJitter     float64       // moldau.share.retry.backoff.jitter
+	MaxAgeMs          int64         // moldau.share.record.max.age.ms
+	DeadLetterExpired bool          // moldau.share.expired.deadletter.enable
+}
+
+func groupQueue(v values) GroupQueue {
+	number := func(key string) float64 {
+		if n := get[float64](v, key); !math.IsNaN(n) { // As in Kafka, a range accepts NaN.
+			return n
+		}
+		return groupDef.index[key].Default.(float64)
+	}
+	return GroupQueue{
+		Backoff:           v.duration("moldau.share.retry.backoff.ms", time.Millisecond),
+		BackoffMultiplier: number("moldau.share.retry.backoff.multiplier"),
+		MaxBackoff:        v.duration("moldau.share.retry.backoff.max.ms", time.Millisecond),
+		BackoffJitter:     number("moldau.share.retry.backoff.jitter"),
+		MaxAgeMs:          v.int64("moldau.share.record.max.age.ms"),
+		DeadLetterExpired: v.bool("moldau.share.expired.deadletter.enable"),
+	}
+}
+
+// delayTopicValues holds the values that every delay topic has, whatever the broker's defaults are.
+var delayTopicValues = values{
+	"cleanup.policy":                      []string{"compact"},
+	"message.timestamp.type":              "LogAppendTime",
+	"diskless.enable":                     false,
+	"iceberg.enable":                      false,
+	"errors.deadletterqueue.group.enable": false,
+	"moldau.queue.enable":                 false,
+	"confluent.key.schema.validation":     false,
+	"confluent.value.schema.validation":   false,
+}
+
+// checkDelayTopic validates the overrides of a delay topic. Its target cannot change, because a producer's permission
+// for the target is checked when a record is scheduled.
+func checkDelayTopic(existing map[string]string, own values) error {
+	target, _ := own[DelayTargetKey].(string)
+	switch {
+	case existing != nil && javaTrim(existing[DelayTargetKey]) != target:
+		return messageError("%s cannot be set, changed or removed on an existing topic. Create a new delay topic.",
+			DelayTargetKey)
+	case target == "":
+		return nil
+	case kafka.ValidateTopicName(target) != nil || strings.HasPrefix(target, "_"):
+		return messageError("%s must be the name of a topic, and must not begin with an underscore.", DelayTargetKey)
+	}
+	for _, key := range slices.Sorted(maps.Keys(delayTopicValues)) {
+		if value, ok := own[key]; ok && format(value) != format(delayTopicValues[key]) {
+			return messageError("A delay topic always has %s=%s. Remove that setting, or set it on the target %s.",
+				key, format(delayTopicValues[key]), target)
+		}
+	}
+	return nil
+}
