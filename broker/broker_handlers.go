@@ -40,7 +40,7 @@ func (b *brokerServer) serve(ctx context.Context) error {
 	if s.authorizer != nil {
 		mirrorHandlers.Image = s.authorizer.Image
 	}
-	handlers.Cluster.StoreCalls = slices.Concat(b.storeCalls(), b.backupCalls(), mirrorHandlers.Calls())
+	handlers.Cluster.StoreCalls = slices.Concat(b.storeCalls(), b.backupCalls(), b.delayCalls(), mirrorHandlers.Calls())
 	if b.tier != nil {
 		handlers.Cluster.TierStatus = b.tier.PartitionStatus
 		handlers.Cluster.HandleDiskless = b.diskless.Handle
@@ -100,6 +100,8 @@ func (b *brokerServer) recordHandlers() *records.Handlers {
 		Sessions:                 sessions,
 		Refresher:                &b.refresher,
 		Shares:                   b.shares,
+		Delays:                   b.delays,
+		TopicConfig:              s.settings.Topic,
 		Inspector:                s.gateway.Inspector,
 		CountError:               s.metrics.CountError,
 		VerifyTransaction:        b.transactions.Verify,

@@ -17,6 +17,8 @@ import (
 	"moldau.dev/moldau/broker/internal/api/topics"
 	"moldau.dev/moldau/broker/internal/backup"
 	"moldau.dev/moldau/broker/internal/base/loggers"
+	"moldau.dev/moldau/broker/internal/delay"
+	"moldau.dev/moldau/broker/internal/delay/steadyclock"
 	"moldau.dev/moldau/broker/internal/diskless"
 	"moldau.dev/moldau/broker/internal/group"
 	"moldau.dev/moldau/broker/internal/httpgateway"
@@ -72,6 +74,8 @@ type brokerServer struct {
 	producerIDs  *records.ProducerIDs
 	transactions *txn.Service
 	mirrors      *mirror.Service
+	clock        *steadyclock.Clock
+	delays       *delay.Service
 	// cleaner, scrubber and backups are atomic because the metadata publisher reads them during the startup.
 	cleaner    atomic.Pointer[cleaner.Cleaner]
 	scrubber   atomic.Pointer[scrub.Scrubber]
@@ -149,13 +153,14 @@ func (b *brokerServer) register(ctx context.Context) error {
 		HeartbeatInterval:   c.BrokerHeartbeatInterval,
 		SessionTimeout:      c.BrokerSessionTimeout,
 		RegistrationTimeout: s.registrationTimeout(),
+		OwnFeatures:         []metadata.Feature{{Name: extension.DelayFeature, Max: 1}},
 		Logger:              s.logger,
 	}
 	if c.Rack != "" {
 		options.Rack = &c.Rack
 	}
 	if diskless.IsSupported(c.Store) {
-		options.OwnFeatures = []metadata.Feature{{Name: extension.DisklessFeature, Max: 1}}
+		options.OwnFeatures = append(options.OwnFeatures, metadata.Feature{Name: extension.DisklessFeature, Max: 1})
 	}
 	b.lifecycle = lifecycle.New(options)
 	s.health.SetBlocker(b.lifecycle.RegistrationError)
@@ -286,6 +291,7 @@ func (b *brokerServer) startCoordinators(context.Context) error {
 	b.startGroupCoordinator()
 	b.startTransactionCoordinator()
 	b.startMirrors()
+	b.startDelays()
 	b.meta.publisher.attach(b)
 	b.logs.ReportStrays()
 	return nil

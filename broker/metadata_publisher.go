@@ -108,6 +108,7 @@ func (f *metadataPublisher) applyLocked(
 	b.groups.Follow(delta, image)
 	b.transactions.Follow(delta, image)
 	b.followMirrors(delta, image)
+	b.delays.Follow(delta, image)
 	b.lifecycle.Follow(image)
 	if b.meta.failureDetector.FencesFrozenLeader(delta, image, b.isDiskless) {
 		b.refresher.Begin(f.shared.nodeID(), image)

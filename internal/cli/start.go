@@ -18,6 +18,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/nodehooks"
 	"moldau.dev/moldau/internal/objstore/cloud"
+	"moldau.dev/moldau/internal/streams/state"
 )
 
 // shutdownTimeout limits the duration of a clean shutdown. Logs that are not flushed by then are recovered at the next
@@ -102,6 +103,7 @@ func (f *nodeFlags) run(
 	}
 	hooks := nodehooks.Hooks{
 		Services: services(), OpenStore: cloud.Open, MemoryLimit: containerMemoryLimit(), OnReady: onReady,
+		OpenLocalStores: state.OpenLocal,
 	}
 	if env.OutIsTerminal() && env.ErrIsTerminal() && !f.log.isSet(cmd, os.Getenv) {
 		var printSummary func(nodehooks.Probe)

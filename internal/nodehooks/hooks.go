@@ -1,11 +1,14 @@
 package nodehooks
 
 import (
+	"time"
+
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/objstore"
 	"moldau.dev/moldau/internal/objstore/restorepoint"
 	"moldau.dev/moldau/internal/service"
+	"moldau.dev/moldau/internal/streams/localstore"
 )
 
 // Hooks holds the internal options and callbacks of a node. The zero value keeps the default behavior.
@@ -15,6 +18,10 @@ type Hooks struct {
 	// OpenStore opens an object store in a cloud. The caller supplies it, so that programs that embed a broker do not
 	// link the cloud SDKs. If it is nil, the store must be a directory.
 	OpenStore objstore.Opener
+	// OpenLocalStores opens the indexes of delay topics on disk. If it is nil, they are kept in memory.
+	OpenLocalStores localstore.Opener
+	// SystemClock, if not nil, replaces time.Now as the system clock of delay topics, so that tests can make it jump.
+	SystemClock func() time.Time
 	// Services are the HTTP services that the node hosts, such as the schema registry. The caller supplies them, so
 	// that programs that do not use them do not link their code.
 	Services service.Services

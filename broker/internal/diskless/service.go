@@ -20,6 +20,7 @@ import (
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/extension"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 	"moldau.dev/moldau/internal/kafka/record"
 	"moldau.dev/moldau/internal/objstore"
@@ -125,7 +126,7 @@ func (s *Service) Follow(delta *metadata.Delta, image *metadata.Image) {
 		return
 	}
 	var reason string
-	if b := image.BrokerWithoutDiskless(); b != nil {
+	if b := image.BrokerWithout(extension.DisklessFeature); b != nil {
 		reason = fmt.Sprintf("broker %d cannot serve diskless topics: upgrade it, and start it with "+
 			"moldau.store.url and without rsm.config.encryption.enabled", b.ID)
 	} else if s.opts.Config().Store.ReadOnly {

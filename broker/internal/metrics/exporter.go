@@ -14,6 +14,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/backup"
 	"moldau.dev/moldau/broker/internal/clientmetrics"
+	"moldau.dev/moldau/broker/internal/delay"
 	"moldau.dev/moldau/broker/internal/diskless"
 	"moldau.dev/moldau/broker/internal/group"
 	"moldau.dev/moldau/broker/internal/kraft/liveness"
@@ -84,6 +85,7 @@ type Sources struct {
 	Backups  *backup.Service
 	Mirrors  *mirror.Service
 	Tables   *tables.Manager
+	Delays   *delay.Service
 	Diskless *diskless.Service
 	// Background is the admission control for background work.
 	Background *admission.Controller
@@ -232,6 +234,9 @@ func (x *Exporter) Write(ctx context.Context, w io.Writer) error {
 	}
 	if s.Diskless != nil {
 		writeDiskless(e, s.Diskless, s.Backups)
+	}
+	if s.Delays != nil {
+		writeDelays(e, s.Delays, x.options.Limits.Topics)
 	}
 	if s.Tables != nil {
 		writeIceberg(e, s.Tables, x.options.Limits.Topics)

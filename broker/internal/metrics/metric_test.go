@@ -80,6 +80,7 @@ var sections = map[id]string{
 	disklessPartitions:      "Diskless topics",
 	backupNewest:            "Backups",
 	mirrorLagRecords:        "Mirrors",
+	delayWaiting:            "Delay topics",
 	icebergLagRecords:       "Iceberg tables",
 	totalShareFetchRequests: "Share groups",
 	transactionLoadTimeMax:  "Transactions",

@@ -219,6 +219,17 @@ const (
 	mirrorSyncAge
 	mirrorSyncProblems
 
+	delayWaiting
+	delayUsage
+	delayOverdue
+	delayUnindexed
+	delayFailing
+	delayDelivered
+	delayReplaced
+	delayCanceled
+	delayMismatched
+	delayClockOffset
+
 	icebergLagRecords
 	icebergLagSeconds
 	icebergFailing
@@ -979,6 +990,67 @@ var metrics = [numMetrics]metric{
 		[]string{"mirror"},
 		gauge,
 		"Topics, settings, groups and ACLs that could not be copied. Only the coordinator has this metric.",
+	},
+
+	delayWaiting: {
+		"moldau_delay_waiting_records",
+		[]string{"topic"},
+		gauge,
+		"Records that wait in the partitions of a delay topic that the broker leads.",
+	},
+	delayUsage: {
+		"moldau_delay_usage_ratio",
+		[]string{"topic"},
+		gauge,
+		"The used fraction of moldau.delay.max.records in the fullest partition.",
+	},
+	delayOverdue: {
+		"moldau_delay_overdue_seconds",
+		[]string{"topic"},
+		gauge,
+		"The longest time for which a due record has been waiting for its delivery.",
+	},
+	delayUnindexed: {
+		"moldau_delay_unindexed_offsets",
+		[]string{"topic"},
+		gauge,
+		"Offsets that the leader must read before it delivers more records.",
+	},
+	delayFailing: {
+		"moldau_delay_failing_partitions",
+		[]string{"topic"},
+		gauge,
+		"Partitions that cannot deliver records. 'moldau delayed status' shows the cause.",
+	},
+	delayDelivered: {
+		"moldau_delay_delivered_total",
+		[]string{"topic"},
+		counter,
+		"Records that were delivered to the target.",
+	},
+	delayReplaced: {
+		"moldau_delay_replaced_total",
+		[]string{"topic"},
+		counter,
+		"Waiting records that a newer record with the same key has replaced.",
+	},
+	delayCanceled: {
+		"moldau_delay_canceled_total",
+		[]string{"topic"},
+		counter,
+		"Waiting records that a tombstone has canceled.",
+	},
+	delayMismatched: {
+		"moldau_delay_mismatched_records_total",
+		[]string{"outcome"},
+		counter,
+		"Records that were lost or repeated because a delay topic or its target has lost committed records.",
+	},
+	delayClockOffset: {
+		"moldau_delay_clock_offset_seconds",
+		nil,
+		gauge,
+		"The system time minus the time that deliveries follow. A clock jump makes it differ from 0.",
 	},
 
 	icebergLagRecords: icebergGauge("lag_records",

@@ -73,7 +73,7 @@ func (r *Replica) appendWith(
 	before := r.Log().HighWatermark()
 	epoch, err := r.checkAppend(epoch, acks)
 	if err == nil {
-		err = r.checkWritable()
+		err = r.CheckWritable()
 	}
 	if err != nil {
 		return Appended{}, err

@@ -39,7 +39,7 @@ func (r *Replica) Destination(acks Acks) (kafka.NodeID, kafka.LeaderEpoch, error
 	case err == nil && acks == AcksAll:
 		err = r.core.CheckEnoughReplicas(r.Log().Config().MinInSyncReplicas)
 	}
-	return state.Leader, state.LeaderEpoch, cmp.Or(err, r.checkWritable())
+	return state.Leader, state.LeaderEpoch, cmp.Or(err, r.CheckWritable())
 }
 
 func (r *Replica) isInSyncFollowerLocked() bool {

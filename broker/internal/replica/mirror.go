@@ -52,9 +52,9 @@ func (r *Replica) lead(epoch kafka.LeaderEpoch, mirrored *metadata.MirroredTopic
 	return log.LeadMirror(epoch)
 }
 
-// checkWritable returns an error if the partition belongs to a mirror. A caller that appends must get the leader epoch
+// CheckWritable returns an error if the partition belongs to a mirror. A caller that appends must get the leader epoch
 // first, so that the log rejects the append if the state changes in between.
-func (r *Replica) checkWritable() error {
+func (r *Replica) CheckWritable() error {
 	switch mirrored := r.mirrored.Load(); {
 	case mirrored == nil:
 		return nil

@@ -243,7 +243,7 @@ func (m *Manager) deleteRecords(d *Deletion) error {
 	if err != nil {
 		return err
 	}
-	if err := cmp.Or(r.checkLeader(), r.checkWritable()); err != nil {
+	if err := cmp.Or(r.checkLeader(), r.CheckWritable()); err != nil {
 		return err
 	}
 	if policy := r.Log().Config().Cleanup; policy.Compact && !policy.Delete {

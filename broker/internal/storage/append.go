@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"math"
@@ -76,6 +77,9 @@ func (l *Log) validate(b record.Batch, origin record.Origin, nowMs int64) (recor
 	v.Topic = l.name
 	v.NowMs = nowMs
 	v.Origin = origin
+	if origin == record.Coordinator && s.config.Queue.IsDelayTopic() {
+		v.MaxMessageBytes = 0 // An outbox is larger than the records in it.
+	}
 	result, err := v.Validate(b)
 	if err != nil {
 		return nil, result.RecordErrors, err
@@ -114,7 +118,7 @@ func (l *Log) appendValidLocked(
 	if stamped {
 		// Read the clock again for the LogAppendTime, because other batches may have been appended with later
 		// timestamps while this one was being validated.
-		nowMs = l.dir.env.nowMs()
+		nowMs = cmp.Or(a.TimeMs, l.dir.env.nowMs())
 		b.SetMaxTimestamp(record.LogAppendTime, nowMs)
 	}
 	if err := l.appendLocked(b, nowMs); err != nil {

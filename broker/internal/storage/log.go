@@ -46,6 +46,8 @@ type Log struct {
 	cleanLimit, deletesLimit atomic.Int64
 	// tableEnd and retentionTarget are the arguments of SetTableEnd and SetRetentionTarget.
 	tableEnd, retentionTarget atomic.Int64
+	// indexEnd is the argument of SetIndexEnd.
+	indexEnd atomic.Int64
 	// segments is the list of segments in offset order. It is never empty and is updated by copy-on-write.
 	segments atomic.Pointer[[]*segment.Segment]
 	// truncations is incremented at the start and at the end of each truncation. It is odd while a truncation is

@@ -30,7 +30,7 @@ func newSettings(c *config.Topic) *settings {
 			Preallocate:   c.Preallocate,
 		},
 		validation: record.Validation{
-			Compacted:       c.Cleanup.Compact,
+			Compacted:       c.Cleanup.Compact && !c.Queue.IsDelayTopic(),
 			TimestampType:   record.TimestampType(c.TimestampType),
 			BeforeMaxMs:     c.TimestampBeforeMaxMs,
 			AfterMaxMs:      c.TimestampAfterMaxMs,

@@ -144,7 +144,8 @@ func (c *tierCleaning) beginPass(ctx context.Context, backlog compaction.Backlog
 		Producers:              log.LastRecords(),
 		NowMs:                  s.nowMs,
 		DeleteRetentionMs:      s.config.DeleteRetentionMs,
-		DeletesEnd:             diskCleanedEnd,
+		DeletesEnd:             min(diskCleanedEnd, log.IndexLimit()),
+		IsDelayTopic:           s.config.Queue.IsDelayTopic(),
 		Memory:                 memory,
 		LoadFactor:             c.m.opts.Config().LogCleanerIOBufferLoadFactor,
 	}

@@ -37,6 +37,9 @@ func (s *Service) HoldCommits(ctx context.Context, lease time.Duration) (*Commit
 	return h, nil
 }
 
+// HoldsCommits reports whether a CommitHold is active.
+func (s *Service) HoldsCommits() bool { return s.hold.Load().isActive() }
+
 // Release ends the hold, and reports whether it was active until now.
 func (h *CommitHold) Release() (wasActive bool) {
 	wasActive = h.lease.Stop()

@@ -10,6 +10,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/api/routing"
+	"moldau.dev/moldau/broker/internal/delay"
 	"moldau.dev/moldau/broker/internal/diskless"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/replica"
@@ -18,6 +19,7 @@ import (
 	"moldau.dev/moldau/broker/internal/txn"
 	"moldau.dev/moldau/broker/internal/txn/txnstate"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/protocol"
 	"moldau.dev/moldau/internal/schema/validation"
 )
@@ -27,6 +29,8 @@ type Handlers struct {
 	Replicas    *replica.Manager
 	Sessions    *fetchsession.Cache
 	Shares      *share.Service
+	Delays      *delay.Service
+	TopicConfig func(topic string) *config.Topic
 	ProducerIDs *ProducerIDs
 	// Diskless is nil without an object store.
 	Diskless *diskless.Service

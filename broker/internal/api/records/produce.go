@@ -334,12 +334,16 @@ func (p *produceRequest) append(tp kafka.TopicPartition, topicID kafka.UUID, rec
 	case missing != nil:
 		return rejectedAppend(), missing
 	}
-	if bad, err := p.schemaError(r); err != nil {
+	appendMs, bad, err := p.checkQueueRules(r, batch)
+	if err == nil {
+		bad, err = p.schemaError(r)
+	}
+	if err != nil {
 		return replica.Appended{
 			AppendInfo: storage.AppendInfo{LogStartOffset: r.Log().LogStartOffset(), RecordErrors: bad},
 		}, err
 	}
-	a, err := p.appendBatch(r, batch, proof)
+	a, err := p.appendBatch(r, batch, proof, appendMs)
 	if err != nil {
 		a.LogStartOffset = kafka.UnknownOffset
 		if includesLogStart(err) {
@@ -356,12 +360,14 @@ func (p *produceRequest) append(tp kafka.TopicPartition, topicID kafka.UUID, rec
 }
 
 func (p *produceRequest) appendBatch(
-	r *replica.Replica, batch record.Batch, proof producerstate.VerificationResult,
+	r *replica.Replica, batch record.Batch, proof producerstate.VerificationResult, appendMs int64,
 ) (replica.Appended, error) {
 	if p.isDiskless(r) || p.diskless.verified[r.TopicPartition()] != nil {
 		return p.addDisklessWrite(r, batch, proof)
 	}
-	a, err := p.appends.Append(r, batch, replica.Acks(p.req.Acks), proof.Append(record.Client))
+	as := proof.Append(record.Client)
+	as.TimeMs = appendMs
+	a, err := p.appends.Append(r, batch, replica.Acks(p.req.Acks), as)
 	if err == nil && !a.Duplicate {
 		p.written += int64(a.LastOffset - a.FirstOffset + 1)
 		p.stats = r.Stats()

@@ -71,14 +71,14 @@ func (p *produceRequest) collectSchemaChecks() {
 			if err != nil {
 				continue
 			}
-			rules := &r.Log().Config().Schemas
+			name, rules := p.schemaRules(r)
 			if !rules.Enabled() {
 				break
 			}
 			if batch, err := record.ReadProduce(partitions[j].Records, p.req.Version); err == nil {
 				p.schemaChecks = append(p.schemaChecks, make([]schemaCheck, first+j+1-len(p.schemaChecks))...)
 				p.schemaChecks[first+j] = schemaCheck{
-					topic:    topic.name,
+					topic:    name,
 					rules:    rules,
 					batch:    batch,
 					Findings: validation.Findings{NeedsCatchUp: true},
@@ -117,7 +117,7 @@ func (p *produceRequest) validateSchemaIDs(
 // confluent.value.schema.validation. Kafka does not have these configs, so DescribeConfigs lists them only where they
 // are set.
 func (p *produceRequest) schemaError(r *replica.Replica) ([]record.RecordError, error) {
-	rules := &r.Log().Config().Schemas
+	_, rules := p.schemaRules(r)
 	if !rules.Enabled() {
 		return nil, nil
 	}

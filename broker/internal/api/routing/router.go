@@ -20,6 +20,7 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
 )
 
 // Options holds the dependencies of a Router.
@@ -80,7 +81,7 @@ type View struct {
 // diskless partition, so that no records cross zones.
 func (r *Router) ViewOf(rc *request.Context, image *metadata.Image) View {
 	rack := rc.Rack()
-	if r == nil || rack == "" || image.BrokerWithoutDiskless() != nil || r.exempt.has(keyOf(rc)) {
+	if r == nil || rack == "" || image.BrokerWithout(extension.DisklessFeature) != nil || r.exempt.has(keyOf(rc)) {
 		return View{}
 	}
 	return View{rack: rack, listener: rc.Listener, image: image, isDiskless: r.opts.IsDiskless}

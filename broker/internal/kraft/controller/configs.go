@@ -15,6 +15,7 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/extension"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
@@ -173,6 +174,11 @@ func (c *Core) validateConfigs(resource metadata.ConfigResource, existing, next 
 		}
 		if err := c.options.Config.Broker.ValidateTableTopic(resource.Name, next); err != nil {
 			return err
+		}
+		if existing == nil && next[config.DelayTargetKey] != "" {
+			if b := c.image.BrokerWithout(extension.DelayFeature); b != nil {
+				return kafka.Errorf(kerr.InvalidConfig, "Broker %d does not support delay topics. Upgrade it.", b.ID)
+			}
 		}
 		return c.options.Config.Broker.ValidateTopic(existing, next)
 	case metadata.ResourceBroker:

@@ -59,6 +59,9 @@ func (c *Core) createPartitions(t *kmsg.CreatePartitionsRequestTopic) ([]metadat
 	case t.Topic == kafka.RemoteLogMetadataTopic && c.options.Config.Broker.Store.Enabled:
 		return nil, kafka.Errorf(kerr.PolicyViolation, "The topic lists the segments in the object store. "+
 			"It cannot get more partitions, because the brokers would read its records in the wrong order.")
+	case additional > 0 && c.image.IsDelayTopic(t.Topic):
+		return nil, kafka.Errorf(kerr.PolicyViolation, "A delay topic cannot get more partitions, because a key would "+
+			"no longer replace or cancel its waiting record. Create another delay topic for the same target.")
 	case additional == 0:
 		return nil, kafka.Errorf(kerr.InvalidPartitions, "Topic already has %d partition(s).", have)
 	case additional < 0:

@@ -51,6 +51,9 @@ func (c *Core) RegisterBroker(now time.Time, req *kmsg.BrokerRegistrationRequest
 	if err := checkProtocols(record.Endpoints); err != nil {
 		return Result{Err: err}
 	}
+	if err := c.checkDelaySupport(record); err != nil {
+		return Result{Err: err}
+	}
 	if c.metadataVersion().DirectoriesSupported() {
 		for _, dir := range req.LogDirs {
 			record.LogDirs = append(record.LogDirs, dir)
@@ -303,4 +306,19 @@ func (c *Core) UnregisterController(_ time.Time, req *kmsg.UnregisterControllerR
 // partitionName formats a topic partition for log and error messages.
 func partitionName(topic string, partition int32) string {
 	return fmt.Sprintf("%s-%d", topic, partition)
+}
+
+// checkDelaySupport rejects a broker that would treat a delay topic as an ordinary one. Its retention would delete
+// waiting records, and it would accept records without checking the permission for the target.
+func (c *Core) checkDelaySupport(record *metadata.RegisterBrokerRecord) error {
+	if (&metadata.Broker{Features: record.Features}).Supports(extension.DelayFeature) {
+		return nil
+	}
+	for topic := range c.image.Topics() {
+		if c.image.IsDelayTopic(topic.Name) {
+			return kafka.Errorf(kerr.UnsupportedVersion,
+				"Broker %d does not support delay topics. Upgrade it, or delete %s.", record.BrokerID, topic.Name)
+		}
+	}
+	return nil
 }

@@ -78,6 +78,8 @@ type cluster struct {
 	// table and transactions are the histories of their workloads. A restored cluster inherits them, like the ledger.
 	table        *history.Table
 	transactions *history.Transactions
+	// scheduled is the history of delayedRecords, which only one goroutine at a time uses.
+	scheduled []scheduled
 	// points maps the ID of each requested restore point to a value of type acknowledged.
 	points sync.Map
 	// bucket and catalog stay empty unless the layout has a tier.

@@ -396,6 +396,9 @@ func (s *injection) reassignment() {
 		if s.tier.enabled && s.OneIn(2) {
 			topic = sim.Pick(s.RNG, compactedTopic, paymentsTopic, kafka.RemoteLogMetadataTopic)
 		}
+		if s.image().IsDelayTopic(delayTopic) {
+			topic = sim.Pick(s.RNG, delayTopic, targetTopic)
+		}
 		partition := s.Int32N(partitions)
 		var replicas []int32
 		for _, m := range sim.Sample(s.RNG, sim.Pick(s.RNG, 0, 2, 3, 3, 3), s.brokers) {

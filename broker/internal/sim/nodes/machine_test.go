@@ -36,6 +36,9 @@ type machine struct {
 	rejecting atomic.Int32
 	// hasLostPageCache is set after the first power failure.
 	hasLostPageCache atomic.Bool
+	// bootClockError is the initial clockError of the next process.
+	bootClockError atomic.Int64
+	indexes        sync.Map
 
 	mu      sync.Mutex // mu guards the fields below.
 	disk    *memfs.FS
@@ -59,6 +62,8 @@ type process struct {
 	// mayExit is set if the test has killed the process or injected a disk fault. An exit with an error then does not
 	// fail the test.
 	mayExit atomic.Bool
+	// clockError is the offset, in nanoseconds, of the system clock that delay topics see.
+	clockError atomic.Int64
 
 	mu        sync.Mutex // mu guards the fields below.
 	killed    bool
@@ -103,13 +108,15 @@ func (m *machine) runProcess(ctx context.Context) {
 	runCtx, terminate := context.WithCancel(alive)
 	defer terminate()
 	p := &process{terminate: terminate, abandon: abandon}
+	p.clockError.Store(m.bootClockError.Load())
 	if !m.admit(p) {
 		return
 	}
 	cfg := m.config()
 	cfg = nodehooks.With(cfg, nodehooks.Hooks{
-		FS: p.files, OpenStore: m.storeClient(p).Opener(),
-		OnReady: func(probe nodehooks.Probe) { p.probe.Store(&probe) },
+		FS: p.files, OpenStore: m.storeClient(p).Opener(), OpenLocalStores: m.openIndexes,
+		SystemClock: func() time.Time { return time.Now().Add(time.Duration(p.clockError.Load())) },
+		OnReady:     func(probe nodehooks.Probe) { p.probe.Store(&probe) },
 	})
 	cfg.Listen = func(ctx context.Context, _, address string) (net.Listener, error) { return m.listen(ctx, p, address) }
 	cfg.Dial = func(ctx context.Context, _, address string) (net.Conn, error) { return m.dial(ctx, p, address) }

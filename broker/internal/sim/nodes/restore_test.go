@@ -27,6 +27,7 @@ import (
 type acknowledged struct {
 	ends         map[history.Partition]int64
 	transactions history.Committed
+	at           time.Time
 }
 
 // backups requests restore points from random brokers, if the layout asks for that.
@@ -36,7 +37,7 @@ func backups(l *load) func() error {
 	}
 	retrying := false
 	l.repeat("backups", 4*time.Second, func(_ context.Context, rng sim.RNG) {
-		before := acknowledged{l.ledger.AckedEndOffsets(), l.transactions.Committed()}
+		before := acknowledged{l.ledger.AckedEndOffsets(), l.transactions.Committed(), time.Now()}
 		maps.Copy(before.ends, l.table.AckedEndOffsets())
 		m := sim.Pick(rng, l.brokers...)
 		// Make one broker take each step late, so that transactions can commit between the cuts of the brokers. Do not

@@ -26,7 +26,7 @@ var (
 	totals struct {
 		seeds, faults, flippedBits, records, transactions, objects, restorePoints, restores, time atomic.Int64
 
-		failovers, promotions, savedRecords, partialTransactions, switches atomic.Int64
+		failovers, promotions, savedRecords, partialTransactions, switches, scheduled, clockJumps atomic.Int64
 	}
 )
 
@@ -34,6 +34,7 @@ func TestMain(m *testing.M) {
 	flag.Var(&seeds, "seeds", "a single seed, or a range as first:end")
 	flag.Var(&mirrorSeeds, "mirror-seeds", "like -seeds, for the simulation of two clusters")
 	flag.Var(&disklessSeeds, "diskless-seeds", "like -seeds, for the simulation of diskless topics")
+	flag.Var(&delaySeeds, "delay-seeds", "like -seeds, for the simulation of delay topics")
 	m.Run()
 	fmt.Printf("nodes: %d seeds passed: %d faults, %d flipped bits, %d acknowledged records, "+
 		"%d committed transactions, %d uploaded objects, %d restore points, %d restores, %v of simulated time\n",
@@ -44,6 +45,7 @@ func TestMain(m *testing.M) {
 		totals.failovers.Load(), totals.promotions.Load(), totals.savedRecords.Load(),
 		totals.partialTransactions.Load())
 	fmt.Printf("diskless topics: %d switches\n", totals.switches.Load())
+	fmt.Printf("delay topics: %d scheduled records, %d clock jumps\n", totals.scheduled.Load(), totals.clockJumps.Load())
 }
 
 func TestSeeds(t *testing.T) {

@@ -28,6 +28,8 @@ type Options struct {
 	// IsInTier, if not nil, reports whether an object store may still have records of an aborted transaction. The
 	// header of its first batch is then retained, so that a replica that copies the log can hide those records.
 	IsInTier func(producerstate.AbortedTxn) bool
+	// IsDelayTopic enables the rules for receipts.
+	IsDelayTopic bool
 
 	// Memory backs the offset map. It must be zeroed and have at least MinMemory bytes. The Pass takes ownership of it.
 	Memory []byte
@@ -40,10 +42,12 @@ type Options struct {
 // Pass is one compaction pass over a log. Call Index for the dirty batches and then Filter for all batches, both in
 // offset order. An error indicates a malformed batch and ends the Pass. A Pass is not safe for concurrent use.
 type Pass struct {
-	o       Options
-	end     kafka.Offset
-	latest  *offsetMap
-	aborted map[kafka.ProducerID][]producerstate.AbortedTxn
+	o      Options
+	end    kafka.Offset
+	latest *offsetMap
+	// receipts holds the offset in the last receipt for each receiptKey.
+	receipts map[entry]kafka.Offset
+	aborted  map[kafka.ProducerID][]producerstate.AbortedTxn
 	// indexed is the set of producers whose current transaction has records in the offset map. kept is the set of
 	// producers whose current transaction has at least one batch that survives compaction.
 	indexed, kept map[kafka.ProducerID]bool
@@ -57,7 +61,7 @@ func NewPass(o Options) *Pass {
 	p := &Pass{
 		o: o, end: o.FirstUncleanableOffset, latest: newOffsetMap(o.FirstDirtyOffset, o.Memory, o.LoadFactor, o.Secret),
 		aborted: map[kafka.ProducerID][]producerstate.AbortedTxn{}, leaderEpoch: kafka.NoLeaderEpoch,
-		indexed: map[kafka.ProducerID]bool{}, kept: map[kafka.ProducerID]bool{},
+		indexed: map[kafka.ProducerID]bool{}, kept: map[kafka.ProducerID]bool{}, receipts: map[entry]kafka.Offset{},
 	}
 	for _, t := range o.Aborted {
 		p.aborted[t.ProducerID] = append(p.aborted[t.ProducerID], t)
@@ -84,7 +88,7 @@ func (p *Pass) Index(b record.Batch) (more bool, err error) {
 		if err != nil {
 			return false, err
 		}
-		if offset := b.Offset(&r); r.Key != nil && offset >= p.o.FirstDirtyOffset && !p.latest.put(r.Key, offset) {
+		if offset := b.Offset(&r); offset >= p.o.FirstDirtyOffset && !p.index(&r, offset) {
 			p.end = offset
 			return false, nil
 		}
@@ -223,10 +227,10 @@ func (p *Pass) filterRecords(b record.Batch) (record.Batch, error) {
 		switch {
 		case offset >= p.end:
 			return true
-		case key == nil:
+		case key == nil && !p.o.IsDelayTopic:
 			p.keyless++
 			return false
-		case value == nil && expired, p.latest.isReplaced(key, offset):
+		case value == nil && expired, key != nil && p.latest.isReplaced(key, offset), p.hasReceipt(key, offset):
 			return false
 		}
 		hasTombstone = hasTombstone || value == nil

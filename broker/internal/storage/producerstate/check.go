@@ -28,6 +28,8 @@ type Append struct {
 	// HasPredecessor is true if the producer has sent an earlier batch that may not be in the log. If the producer is
 	// unknown, or the sequence numbers have a gap, the batch is rejected with ErrOvertakes.
 	HasPredecessor bool
+	// TimeMs, if not 0, is the LogAppendTime of the batch in Unix milliseconds.
+	TimeMs int64
 }
 
 // ErrOvertakes is the error for a batch that would be appended before an earlier one of its producer. It uses

@@ -10,6 +10,8 @@ import (
 
 	"moldau.dev/moldau/internal/base/invariant"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
+	"moldau.dev/moldau/internal/kafka/queueheader"
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
@@ -245,8 +247,8 @@ func (m *Manager) OnLogStartOffsetIncremented(logStartOffset kafka.Offset) {
 // It also removes pending transaction verifications (KIP-890) of that age.
 func (m *Manager) RemoveExpired(nowMs int64) {
 	expirationMs := m.config.expirationMs()
-	maps.DeleteFunc(m.producers, func(_ kafka.ProducerID, p *producer) bool {
-		return p.isExpired(nowMs, expirationMs)
+	maps.DeleteFunc(m.producers, func(id kafka.ProducerID, p *producer) bool {
+		return p.isExpired(id, nowMs, expirationMs)
 	})
 	maps.DeleteFunc(m.senders, func(id kafka.ProducerID, _ *epochSender) bool { return m.producers[id] == nil })
 	if len(m.producers) == 0 {
@@ -260,8 +262,20 @@ func (m *Manager) RemoveExpired(nowMs int64) {
 	}
 }
 
-func (p *producer) isExpired(nowMs, expirationMs int64) bool {
+func (p *producer) isExpired(id kafka.ProducerID, nowMs, expirationMs int64) bool {
+	if extension.IsDelayProducer(id) {
+		// A delay topic sends its last batch again after an outage of any length, or after a restore (ADR 26).
+		expirationMs = queueheader.MaxDelay.Milliseconds()
+	}
 	return !p.inTxn() && nowMs-p.lastTimestamp >= expirationMs
+}
+
+// NextSequence implements storage.Log.NextSequence.
+func (m *Manager) NextSequence(id kafka.ProducerID, epoch kafka.ProducerEpoch) (int32, bool) {
+	if p := m.producers[id]; p != nil && p.epoch == epoch && p.n > 0 {
+		return record.AddSequence(p.lastSequence(), 1), true
+	}
+	return 0, false
 }
 
 // ActiveProducers returns the known producers, sorted by ID, for DescribeProducers.

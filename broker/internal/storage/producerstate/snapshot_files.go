@@ -108,7 +108,7 @@ func (m *Manager) restore(entries []snapshotEntry, nowMs int64) {
 	expirationMs := m.config.expirationMs()
 	for i := range entries {
 		e := &entries[i]
-		if e.state.isExpired(nowMs, expirationMs) {
+		if e.state.isExpired(e.id, nowMs, expirationMs) {
 			continue
 		}
 		*m.getOrCreateProducer(e.id) = e.state

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"sort"
 
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -51,4 +52,19 @@ func ParseAbortedTxn(b []byte) (AbortedTxn, error) {
 		LastOffset:       kafka.Offset(binary.BigEndian.Uint64(b[18:])),
 		LastStableOffset: kafka.Offset(binary.BigEndian.Uint64(b[26:])),
 	}, nil
+}
+
+// IsAborted reports whether a producer's transactional batch at an offset belongs to one of the given transactions,
+// which must be in the order of their markers.
+func IsAborted(all []AbortedTxn, id kafka.ProducerID, offset kafka.Offset) bool {
+	first := sort.Search(len(all), func(i int) bool { return all[i].LastOffset >= offset })
+	for _, t := range all[first:] {
+		if t.ProducerID == id && t.FirstOffset <= offset {
+			return true
+		}
+		if t.LastStableOffset > offset {
+			break
+		}
+	}
+	return false
 }

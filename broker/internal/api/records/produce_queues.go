@@ -1,0 +1,58 @@
+package records
+
+import (
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/delay"
+	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/extension"
+	"moldau.dev/moldau/internal/kafka/record"
+)
+
+// checkQueueRules validates a batch for a queue or a delay topic. It returns the append time in Unix milliseconds, or 0
+// if the log may choose it.
+//
+// Differs from Kafka: a topic with moldau.queue.enable or moldau.delay.target validates the headers deliver-at,
+// deliver-after and expires-at. Producer IDs whose first byte is 0x5d are reserved for delayed deliveries.
+func (p *produceRequest) checkQueueRules(r *replica.Replica, b record.Batch) (int64, []record.RecordError, error) {
+	switch queue := &r.Log().Config().Queue; {
+	case extension.IsDelayProducer(b.ProducerID()):
+		return 0, nil, kafka.Errorf(kerr.InvalidRecord, "the producer ID is reserved: get one with InitProducerId")
+	case queue.Enabled:
+		bad, err := delay.CheckQueued(r.TopicPartition().Topic, b)
+		return 0, bad, err
+	case !queue.IsDelayTopic():
+		return 0, nil, nil
+	case !p.mayWrite(queue.DelayTarget):
+		return 0, nil, kafka.Errorf(kerr.TopicAuthorizationFailed,
+			"writing to a delay topic also needs WRITE on the topic in its moldau.delay.target")
+	}
+	return p.handlers.Delays.Admit(r, b)
+}
+
+// mayWrite reports whether the client may write to the target of a delay topic. A connector or a query has checked only
+// that its user may write to the delay topic, so that user is checked too.
+func (p *produceRequest) mayWrite(target string) bool {
+	rc := p.rc
+	if rc.User.Principal != "" {
+		rc.Principal = rc.User.Principal
+	}
+	if rc.User.Addr.IsValid() {
+		rc.ClientHost = rc.User.Addr.String()
+	}
+	return p.rc.Authorize(kmsg.ACLOperationWrite, request.Topic(target)) == nil &&
+		rc.Allows(kmsg.ACLOperationWrite, request.Topic(target))
+}
+
+// schemaRules returns the topic whose schemas the records for a replica must match, and its settings.
+func (p *produceRequest) schemaRules(r *replica.Replica) (string, *config.SchemaValidation) {
+	c := r.Log().Config()
+	if c.Queue.IsDelayTopic() && p.rc.Allows(kmsg.ACLOperationWrite, request.Topic(c.Queue.DelayTarget)) {
+		return c.Queue.DelayTarget, &p.handlers.TopicConfig(c.Queue.DelayTarget).Schemas
+	}
+	return r.TopicPartition().Topic, &c.Schemas
+}

@@ -1,0 +1,177 @@
+package delay
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"moldau.dev/moldau/broker/internal/delay/schedule"
+	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/compress"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/queueheader"
+	"moldau.dev/moldau/internal/kafka/record"
+)
+
+// These limits for a batch in a delay topic bound the memory of one commit of the index.
+const (
+	maxBatchRecords = 1 << 17
+	maxBatchBytes   = 16 << 20
+)
+
+// maxRecordErrors is the number of invalid records after which the rest of a batch is not checked.
+const maxRecordErrors = 1000
+
+// maxDeliveryBytes returns the size limit of a batch for a target. The batch must also fit into a Deliver call, and
+// into a segment of the delay topic together with its receipts.
+func maxDeliveryBytes(source, target *config.Topic) int {
+	return min(8<<20, source.SegmentBytes/4, target.MaxMessageBytes, target.SegmentBytes)
+}
+
+// targetOf returns the settings of a target and its number of partitions, or why it cannot receive records.
+func (s *Service) targetOf(name string) (c *config.Topic, partitions int32, err error) {
+	switch c, partitions = s.opts.TopicConfig(name), s.numPartitions(name); {
+	case partitions == 0:
+		err = fmt.Errorf("the target %s does not exist: create it with moldau.queue.enable=true", name)
+	case !c.Queue.Enabled:
+		err = fmt.Errorf("the target %s does not accept delayed records: set its moldau.queue.enable=true", name)
+	case c.Tier.Diskless:
+		// A restore recovers a diskless topic beyond the restore point, so its records would be delivered twice.
+		err = fmt.Errorf("the target %s is diskless: set its diskless.enable=false", name)
+	}
+	return c, partitions, err
+}
+
+// limit returns a partition's share of moldau.delay.max.records.
+func (s *Service) limit(r *replica.Replica) int64 {
+	partitions := int64(max(1, s.numPartitions(r.TopicPartition().Topic)))
+	return (r.Log().Config().Queue.MaxDelayed-1)/partitions + 1
+}
+
+// CheckQueued validates the headers of a client's batch for a topic with moldau.queue.enable.
+func CheckQueued(topic string, b record.Batch) ([]record.RecordError, error) {
+	return checkRecords(b, record.DefaultMaxDecompressed, func(_ *record.Record, t queueheader.Times) error {
+		if t.Due == 0 {
+			return nil
+		}
+		return fmt.Errorf("the topic %s would deliver the record at once: send it to a delay topic such as "+
+			"%[1]s.delayed, which 'moldau delayed enable %[1]s' creates", topic)
+	})
+}
+
+// checkRecords parses the headers of each record, and passes them to check. It returns a protocol error.
+func checkRecords(
+	b record.Batch, maxBytes int, check func(*record.Record, queueheader.Times) error,
+) (bad []record.RecordError, _ error) {
+	var i int32
+	for r, err := range b.RecordsThrottled(maxBytes) {
+		if errors.Is(err, compress.ErrTooLarge) {
+			return nil, kafka.Errorf(kerr.MessageTooLarge, "the batch decompresses to more than %d bytes", maxBytes)
+		} else if err != nil {
+			return nil, kafka.Errorf(kerr.InvalidRecord, "the records cannot be read: %v", err)
+		}
+		times, err := queueheader.Parse(r.Headers, 1)
+		if err == nil {
+			err = check(&r, times)
+		}
+		if err != nil {
+			bad = append(bad, record.RecordError{Index: i, Message: err.Error()})
+		}
+		if len(bad) == maxRecordErrors {
+			break
+		}
+		i++
+	}
+	if len(bad) > 0 {
+		return bad, kafka.Errorf(kerr.InvalidRecord, "%s (record %d of the batch)", bad[0].Message, bad[0].Index)
+	}
+	return nil, nil
+}
+
+// Admit validates a batch for a delay topic from a client that may write to the target. It returns the batch's append
+// time in Unix milliseconds, or 0 if that does not matter. Errors are protocol errors. A temporary one is
+// NOT_ENOUGH_REPLICAS, which all producers retry.
+func (s *Service) Admit(r *replica.Replica, b record.Batch) (appendMs int64, _ []record.RecordError, _ error) {
+	if _, _, isLeader := r.Leadership(); !isLeader {
+		return 0, nil, kerr.NotLeaderForPartition
+	}
+	if b.Count() > maxBatchRecords {
+		return 0, nil, kafka.Errorf(kerr.MessageTooLarge, "a batch in a delay topic has at most %d records", maxBatchRecords)
+	}
+	source := r.Log().Config()
+	target, _, targetErr := s.targetOf(source.Queue.DelayTarget)
+	var scheduled int64
+	bad, err := checkRecords(b, maxBatchBytes, func(r *record.Record, t queueheader.Times) error {
+		if t.Due != 0 {
+			scheduled++
+		}
+		return checkDelayed(r, t, source, target)
+	})
+	if err != nil || scheduled == 0 {
+		return 0, bad, err
+	}
+	// The retry of a batch that is already in the log must not be told that its records were rejected.
+	if next, _ := r.Log().NextSequence(b.ProducerID(), b.ProducerEpoch()); !b.HasProducerID() || b.BaseSequence() >= next {
+		if targetErr != nil {
+			return 0, nil, kafka.Errorf(kerr.PolicyViolation, "%v", targetErr)
+		}
+		if err := s.checkRoom(r, scheduled); err != nil {
+			return 0, nil, err
+		}
+	}
+	var now time.Time
+	if err = s.checkClock(); err == nil {
+		now, err = s.opts.Clock.Now()
+	}
+	if err != nil {
+		return 0, nil, kafka.Errorf(kerr.NotEnoughReplicas, "%v", err)
+	}
+	return now.Add(time.Millisecond - 1).UnixMilli(), nil, nil
+}
+
+// checkDelayed rejects a record that has no meaning in a delay topic, or that the target would reject.
+func checkDelayed(r *record.Record, t queueheader.Times, source, target *config.Topic) error {
+	const lengths = 10 // Two lengths take at most this many bytes.
+	size := 2*lengths + len(r.Key) + len(r.Value)
+	for _, h := range r.Headers {
+		size += lengths + len(h.Key) + len(h.Value)
+	}
+	size = schedule.DeliverySize(size, 1)
+	switch _, isReceipt := queueheader.ParseReceipt(r); {
+	case isReceipt || string(r.Key) == schedule.OutboxKey:
+		return fmt.Errorf("only brokers may write the key %s and the header %s", schedule.OutboxKey, queueheader.Receipt)
+	case r.Value == nil && (t.Due != 0 || r.Key == nil):
+		return errors.New("a null value cancels a waiting record, so it needs a key, and cannot be delayed itself")
+	case r.Value == nil:
+		return nil
+	case t.Due == 0:
+		return errors.New("a record in a delay topic needs the header deliver-at or deliver-after")
+	case r.Key == nil && target.Cleanup.Compact:
+		return errors.New("the record needs a key, because the target is compacted")
+	case size > maxDeliveryBytes(source, target):
+		return fmt.Errorf("the record needs up to %d bytes without compression, but the limit is %d: see the target's "+
+			"max.message.bytes", size, maxDeliveryBytes(source, target))
+	}
+	return nil
+}
+
+// checkRoom returns an error if n more records would exceed the partition's limit.
+func (s *Service) checkRoom(r *replica.Replica, n int64) error {
+	var at schedule.Position
+	if p := s.partitionOf(r); p != nil {
+		at = *p.position.Load()
+	}
+	unindexed := int64(r.Log().LogEndOffset() - at.Next)
+	switch limit := s.limit(r); {
+	case at.Waiting+n-unindexed > limit || n > limit:
+		return kafka.Errorf(kerr.PolicyViolation, "%v has %d waiting records, and %d more would exceed its limit of %d: "+
+			"cancel records, or raise moldau.delay.max.records", r.TopicPartition(), at.Waiting, n, limit)
+	case at.Waiting+n+unindexed > limit:
+		return kafka.Errorf(kerr.NotEnoughReplicas,
+			"%v may have reached moldau.delay.max.records, and is still counting its records", r.TopicPartition())
+	}
+	return nil
+}

@@ -1,0 +1,218 @@
+package delay
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/delay/schedule"
+	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
+	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/kafka/record"
+)
+
+const (
+	// deliveryTimeout limits the wait for the target's replicas.
+	deliveryTimeout = 3 * time.Second
+	// maxOutboxBytes is the size at which an outbox is full.
+	maxOutboxBytes = 512 << 10
+	// maxSequence is the sequence number from which a leader takes a new producer ID, so that no number wraps around.
+	maxSequence = 1 << 30
+)
+
+// leader holds the state that only a partition's goroutine uses.
+type leader struct {
+	*partition
+	client *peer.Client
+	// epoch is the last leader epoch in which this broker has applied the whole log.
+	epoch    kafka.LeaderEpoch
+	producer kafka.ProducerID
+	// nextRound is the earliest time at which more records are moved to the outbox.
+	nextRound time.Time
+}
+
+func (l *leader) newProducer() {
+	l.producer = extension.FirstDelayProducerID + rand.N[kafka.ProducerID](extension.NumDelayProducerIDs)
+}
+
+// step takes the partition's next step, or waits until there may be one.
+//
+// A backup pauses the leaders on all brokers while it fixes the end offsets of all partitions. Each write follows a
+// check for that pause, and the check follows the commit of the previous write. A restore point that has a write
+// therefore also has the previous one, although the two are in different partitions.
+func (l *leader) step() error {
+	_, epoch, isLeader := l.replica.Leadership()
+	if !isLeader || l.replica.AwaitsRecovery() || l.replica.CheckWritable() != nil {
+		return l.follow()
+	}
+	clockErr := l.checkClock()
+	now := l.opts.Clock.Passed()
+	if err := l.catchUp(l.replica.Log().LogEndOffset()); err != nil {
+		return err
+	}
+	var outbox *schedule.Outbox
+	var dueMs int64
+	var isDueSoon bool
+	err := l.view(func(s *schedule.Schedule) {
+		l.beginRound(s, epoch)
+		outbox = s.Outbox
+		dueMs, isDueSoon = s.NextDue(now.Add(pollInterval).UnixMilli())
+	})
+	switch err = cmp.Or(err, clockErr); {
+	case err != nil:
+		return err
+	case l.opts.IsPaused():
+		return pause.For(l.ctx, linger)
+	case outbox != nil && outbox != l.sent.Load():
+		return l.send(outbox, now)
+	case isDueSoon && dueMs <= now.UnixMilli(), !isDueSoon && outbox != nil && outbox.Count > 0:
+		return l.fillOutbox(outbox, now)
+	case isDueSoon:
+		l.await(time.UnixMilli(dueMs).Sub(l.opts.Clock.Passed()))
+	default:
+		l.await(now.Add(pollInterval).Sub(l.opts.Clock.Passed()))
+	}
+	return nil
+}
+
+// follow only keeps the index up to date.
+func (l *leader) follow() error {
+	if err := l.catchUp(l.replica.Log().LastStableOffset()); err != nil && !errors.Is(err, errNotOnDisk) {
+		return err
+	}
+	l.await(pollInterval)
+	return pause.For(l.ctx, 10*linger)
+}
+
+// beginRound collects the counters, except for those of the records that an earlier leader has counted.
+func (l *leader) beginRound(s *schedule.Schedule, epoch kafka.LeaderEpoch) {
+	if l.epoch == epoch {
+		l.replaced.Add(s.Replaced)
+		l.canceled.Add(s.Canceled)
+	} else {
+		l.epoch = epoch
+		l.newProducer()
+	}
+	s.Replaced, s.Canceled = 0, 0
+}
+
+// fillOutbox replaces the outbox, whose records the target has committed, with the records that are due, if any.
+func (l *leader) fillOutbox(last *schedule.Outbox, now time.Time) error {
+	target, partitions, err := l.targetOf(l.target)
+	if err != nil {
+		return err
+	}
+	partition := l.name.Partition % partitions
+	if last != nil && (last.Partition != partition || last.Sequence > maxSequence) {
+		l.newProducer()
+	}
+	maxBytes := min(maxOutboxBytes, maxDeliveryBytes(l.replica.Log().Config(), target))
+	var batch record.Batch
+	var isFull bool
+	err = l.view(func(s *schedule.Schedule) { batch, isFull = s.Take(now.UnixMilli(), partition, l.producer, maxBytes) })
+	if err != nil {
+		return err
+	}
+	if !isFull {
+		l.nextRound = time.Now().Add(linger)
+	}
+	return l.replica.AppendInEpoch(batch, l.epoch)
+}
+
+// send writes a committed outbox to the target. An empty one only verifies that the target has the earlier records.
+func (l *leader) send(o *schedule.Outbox, now time.Time) error {
+	tp := kafka.TopicPartition{Topic: l.target, Partition: o.Partition % max(1, l.numPartitions(l.target))}
+	d := Delivery{To: tp, OutboxHeader: o.OutboxHeader, Batch: o.Delivery(max(o.DueMs, now.UnixMilli()))}
+	var result DeliveryResult
+	_, _, err := l.targetOf(l.target)
+	switch p := l.opts.Replicas.Image().Partition(tp); {
+	case err != nil:
+		return err
+	case p == nil || p.Leader == kafka.NoNode:
+		err = kerr.LeaderNotAvailable
+	case p.Leader == l.opts.NodeID:
+		result, err = l.Receive(l.ctx, d)
+	default:
+		result, err = call(l.ctx, l.client, p.Leader, Deliver, d)
+	}
+	if err != nil {
+		return fmt.Errorf("the target %v does not accept the records: %w", tp, err)
+	}
+	if result != (DeliveryResult{}) {
+		return l.restart(*o, result)
+	}
+	l.sent.Store(o)
+	if o.ProducerID == l.producer {
+		l.delivered.Add(int64(o.Count))
+	}
+	return pause.For(l.ctx, time.Until(l.nextRound))
+}
+
+// restart reports that one of the two logs has lost committed records, and continues with a new producer ID.
+func (l *leader) restart(o schedule.Outbox, result DeliveryResult) error {
+	l.newProducer()
+	o.ProducerID, o.Sequence = l.producer, 0
+	if result.Surplus > 0 {
+		o.Messages, o.Count = nil, 0
+	}
+	if err := l.replica.AppendInEpoch(o.Record(), l.epoch); err != nil {
+		return err
+	}
+	l.Lost.Add(int64(result.Missing))
+	l.Repeated.Add(int64(result.Surplus))
+	l.opts.Logger.Error("A delay topic and its target disagree about which records have been delivered",
+		"partition", l.name.String(), "target", l.target, "lost", result.Missing, "repeated", result.Surplus,
+		"hint", "this follows an unclean election, a power failure, a mirror's failover or a recreated target; "+
+			"lost records can be read from the delay topic until it is compacted")
+	return nil
+}
+
+// Deliver is the call with which the leader of a delay topic writes to the leader of the target.
+var Deliver = storetag.Method[Delivery, DeliveryResult]{Name: "delay.deliver", Permission: kmsg.ACLOperationClusterAction}
+
+// Delivery is an outbox on its way to a target. Batch is empty if Count is 0.
+type Delivery struct {
+	To kafka.TopicPartition
+	schedule.OutboxHeader
+	Batch record.Batch
+}
+
+// DeliveryResult is zero if the target has committed the records. Otherwise nothing was appended.
+type DeliveryResult struct {
+	// Missing is the number of the producer's earlier records that the target lacks. Surplus is the number of later
+	// ones that it already has.
+	Missing, Surplus int32
+}
+
+// Receive implements Deliver. It blocks until the batch is committed.
+func (s *Service) Receive(ctx context.Context, d Delivery) (DeliveryResult, error) {
+	r, err := s.opts.Replicas.Replica(d.To)
+	if err != nil {
+		return DeliveryResult{}, err
+	}
+	// Only a leader has all committed records. The leader epoch shows that this broker was one during the lookup.
+	_, epoch, _ := r.Leadership()
+	_, before := r.CommittedEnd(epoch)
+	next, isKnown := r.Log().NextSequence(d.ProducerID, 0)
+	_, after := r.CommittedEnd(epoch)
+	switch err = cmp.Or(before, after, r.CheckWritable()); {
+	case err != nil:
+		return DeliveryResult{}, err
+	case next < d.Sequence && (isKnown || r.Log().LogStartOffset() == 0):
+		return DeliveryResult{Missing: d.Sequence - next}, nil
+	case next > d.Sequence+d.Count:
+		return DeliveryResult{Surplus: next - d.Sequence - d.Count}, nil
+	case len(d.Batch) < record.HeaderSize:
+		return DeliveryResult{}, nil
+	}
+	return DeliveryResult{}, r.Produce(ctx, d.Batch, deliveryTimeout)
+}

@@ -1,0 +1,206 @@
+// Package schedule is the state machine of one partition of a delay topic (ADR 26). Its state changes only when the
+// partition's committed records are applied. The log has four kinds of records:
+//
+//	key        value    header                       effect
+//	any, null  any      deliver-at or deliver-after  adds a waiting record, and replaces the one with the same key
+//	any        null                                  cancels the waiting record with that key
+//	any, null  null     queueheader.Receipt          removes a due record, unless a newer one has replaced it
+//	OutboxKey  Outbox                                replaces the outbox
+//
+// Clients write the first two kinds. The leader writes the receipts of due records in one batch with an outbox that
+// holds these records, so each record is either waiting or has been in exactly one outbox.
+//
+// The state is kept in a sorted store:
+//
+//	't' | due | offset  a waiting record
+//	'k' | key           the 't' key of the record with that key
+//	'o' | offset        the 't' key of a record without a key
+//	'x'                 the outbox
+//	'p'                 the Position
+package schedule
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"iter"
+	"math"
+
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/queueheader"
+	"moldau.dev/moldau/internal/kafka/record"
+	"moldau.dev/moldau/internal/streams/localstore"
+)
+
+var positionKey, outboxKey = []byte("p"), []byte("x")
+
+// Position describes the part of the log that a Schedule contains.
+type Position struct {
+	// Next is the next offset to apply, and Epoch is the leader epoch of the offset before it.
+	Next  kafka.Offset
+	Epoch kafka.LeaderEpoch
+	// Waiting is the number of waiting records, without those in the outbox.
+	Waiting int64
+}
+
+// Schedule holds the waiting records of a partition. It is not safe for concurrent use. The results of its methods are
+// valid only if the store has no error afterwards.
+type Schedule struct {
+	Position
+	// Outbox is nil before the first delivery. It is replaced and never modified.
+	Outbox *Outbox
+	// Replaced and Canceled count the waiting records that Apply has removed at the request of a client.
+	Replaced, Canceled int64
+
+	store localstore.Store
+	// floor is a key below which no record waits. Scans start there, so that they do not step over deleted entries.
+	floor  []byte
+	buffer []byte
+}
+
+// Open returns the Schedule that was last committed to a store.
+func Open(store localstore.Store) (*Schedule, error) {
+	s := &Schedule{store: store, floor: timeKey(0, 0)}
+	var err error
+	if stored := store.Get(positionKey); stored != nil {
+		_, err = binary.Decode(stored, binary.BigEndian, &s.Position)
+	}
+	if stored := store.Get(outboxKey); stored != nil && err == nil {
+		s.Outbox, err = decodeOutbox(stored)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return s, store.Err()
+}
+
+// Commit stores the applied changes, which are those of all offsets below next.
+func (s *Schedule) Commit(next kafka.Offset, epoch kafka.LeaderEpoch) error {
+	s.Next, s.Epoch = next, epoch
+	position, err := binary.Append(nil, binary.BigEndian, s.Position)
+	if err != nil {
+		return err
+	}
+	s.store.Set(positionKey, position)
+	return s.store.Commit()
+}
+
+// Apply applies a batch that is neither aborted nor a marker. It returns the approximate memory of the changes in
+// bytes. After an error, the Schedule must not be used.
+func (s *Schedule) Apply(b record.Batch) (size int, _ error) {
+	const overhead = 400
+	for r, err := range b.Records(record.MaxStoredDecompressed) {
+		s.buffer = s.buffer[:0]
+		if err == nil {
+			err = s.apply(&r, b.Offset(&r), b.MaxTimestamp())
+		}
+		if err != nil {
+			return 0, fmt.Errorf("read the batch at offset %d: %w", b.BaseOffset(), err)
+		}
+		size += overhead + len(r.Key) + len(s.buffer)
+	}
+	s.buffer = nil
+	return size, nil
+}
+
+func (s *Schedule) apply(r *record.Record, offset kafka.Offset, appendMs int64) (err error) {
+	switch delivered, isReceipt := queueheader.ParseReceipt(r); {
+	case isReceipt:
+		s.remove(identity(r.Key, delivered), delivered)
+	case string(r.Key) == OutboxKey:
+		s.store.Set(outboxKey, r.Value)
+		s.Outbox, err = decodeOutbox(r.Value)
+	case r.Value == nil:
+		s.Canceled += s.remove(identity(r.Key, offset), offset)
+	default:
+		var times queueheader.Times
+		times, err = queueheader.Parse(r.Headers, appendMs)
+		id, at := identity(r.Key, offset), timeKey(max(times.Due, appendMs), offset)
+		if r.Key != nil {
+			s.Replaced += s.remove(id, offset)
+		}
+		s.buffer = appendMessage(s.buffer, r)
+		s.store.Set(at, s.buffer)
+		s.store.Set(id, at)
+		s.Waiting++
+		if bytes.Compare(at, s.floor) < 0 {
+			s.floor = at
+		}
+	}
+	return err
+}
+
+// remove removes a waiting record if its offset is at most upTo, and returns the number of removed records. A receipt
+// also removes older records, because compaction may have removed the one that replaced them.
+func (s *Schedule) remove(id []byte, upTo kafka.Offset) int64 {
+	at := s.store.Get(id)
+	if at == nil || newEntry(at, nil).Offset > upTo {
+		return 0
+	}
+	s.store.Delete(at)
+	s.store.Delete(id)
+	s.Waiting--
+	return 1
+}
+
+func identity(key []byte, offset kafka.Offset) []byte {
+	if key == nil {
+		return binary.BigEndian.AppendUint64([]byte("o"), uint64(offset))
+	}
+	return append([]byte("k"), key...)
+}
+
+func timeKey(dueMs int64, offset kafka.Offset) []byte {
+	key := binary.BigEndian.AppendUint64(append(make([]byte, 0, 17), 't'), uint64(max(dueMs, 0)))
+	return binary.BigEndian.AppendUint64(key, uint64(offset))
+}
+
+// Entry is a waiting record. Its slices are valid until the next iteration or call.
+type Entry struct {
+	DueMs  int64
+	Offset kafka.Offset
+	// Cursor is the argument for From that starts at this entry.
+	Cursor  []byte
+	Message Messages
+}
+
+func newEntry(at, message []byte) Entry {
+	return Entry{int64(binary.BigEndian.Uint64(at[1:])), kafka.Offset(binary.BigEndian.Uint64(at[9:])), at, message}
+}
+
+// Find returns the waiting record with a key.
+func (s *Schedule) Find(key []byte) (Entry, bool) {
+	at := bytes.Clone(s.store.Get(identity(key, kafka.UnknownOffset)))
+	if at == nil {
+		return Entry{}, false
+	}
+	return newEntry(at, s.store.Get(at)), true
+}
+
+// From yields the waiting records from a cursor on, by due time and then by offset. Any cursor is valid.
+func (s *Schedule) From(cursor []byte) iter.Seq[Entry] { return s.scan(cursor, math.MaxInt64) }
+
+func (s *Schedule) scan(start []byte, untilMs int64) iter.Seq[Entry] {
+	if bytes.Compare(start, s.floor) < 0 {
+		start = s.floor
+	}
+	return func(yield func(Entry) bool) {
+		for at, message := range s.store.Scan(start, timeKey(untilMs, math.MaxInt64)) {
+			if !yield(newEntry(at, message)) {
+				return
+			}
+		}
+	}
+}
+
+// NextDue returns the first due time in Unix milliseconds. It returns false if no record is due by untilMs.
+func (s *Schedule) NextDue(untilMs int64) (int64, bool) {
+	for e := range s.scan(nil, untilMs) {
+		s.floor = bytes.Clone(e.Cursor)
+		return e.DueMs, true
+	}
+	if end := timeKey(untilMs, 0); bytes.Compare(end, s.floor) > 0 {
+		s.floor = end
+	}
+	return 0, false
+}
