@@ -118,10 +118,10 @@ docs-test: build ## run the commands in the documentation, or in one PAGE, and c
 nightly: ## run every target that .ci/run leaves out, or those in TARGETS; a skipped test is a failure
 	.ci/nightly $$TARGETS
 
-sim: ## simulate clusters under faults; CORES, NODES, MIRRORS and DISKLESS are ranges of seeds, as first:end, and STREAMS_SEEDS is a count
+sim: ## simulate clusters under faults; CORES, NODES, MIRRORS, DISKLESS and DELAYS are ranges of seeds, as first:end, and STREAMS_SEEDS is a count
 	cd broker/internal/sim/cores && $(GO) test -vet off -timeout 0 -run TestSeeds -seeds $(or $(CORES),0:3000)
-	cd broker/internal/sim/nodes && $(SYNCTEST) -timeout $(if $(NODES)$(MIRRORS)$(DISKLESS),0,10m) -seeds $(or $(NODES),0:6) \
-		-mirror-seeds $(or $(MIRRORS),0:3) -diskless-seeds $(or $(DISKLESS),0:3)
+	cd broker/internal/sim/nodes && $(SYNCTEST) -timeout $(if $(NODES)$(MIRRORS)$(DISKLESS)$(DELAYS),0,10m) -seeds $(or $(NODES),0:6) \
+		-mirror-seeds $(or $(MIRRORS),0:3) -diskless-seeds $(or $(DISKLESS),0:3) -delay-seeds $(or $(DELAYS),0:6)
 	$(SYNCTEST) $(call tagged,synctests,./internal/client/integration ./internal/connect/worker)
 	$(SYNCTEST) -timeout 0 $(call tagged,synctests,./internal/streams/instance) -seeds $(or $(STREAMS_SEEDS),6)
 

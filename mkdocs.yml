@@ -153,6 +153,7 @@ nav:
       - reference/stores.md
       - reference/diskless-racks.md
       - reference/mirrors.md
+      - reference/delay-topics.md
       - reference/metrics.md
       - reference/registry-api.md
       - reference/rest-api.md
@@ -221,6 +222,7 @@ nav:
           - internals/adr/0023-admission-control.md
           - internals/adr/0024-mirrors.md
           - internals/adr/0025-diskless-topics.md
+          - internals/adr/0026-delay-topics.md
       - File formats:
           - internals/formats/README.md
           - internals/formats/log.md

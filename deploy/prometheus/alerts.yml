@@ -466,6 +466,47 @@ groups:
             mirrors describe for the list
           description: >-
             They would be missing or outdated after a failover. The rest of the mirror is not affected.
+  - name: moldau-delays
+    rules:
+      - alert: MoldauDelayedRecordsLate
+        expr: moldau_delay_overdue_seconds{topic=""} > 60 or moldau_delay_failing_partitions{topic=""} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          runbook: docs/operations/runbook.md#moldaudelayedrecordslate
+          summary: >-
+            Delayed records on {{ $labels.instance }} are late: run 'moldau delayed status' to find the cause
+          description: >-
+            The records keep waiting, and none is lost.
+      - alert: MoldauDelayTopicNearlyFull
+        expr: moldau_delay_usage_ratio{topic=""} > 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          runbook: docs/operations/runbook.md#moldaudelaytopicnearlyfull
+          summary: >-
+            A delay topic on {{ $labels.instance }} is nearly full: run 'moldau delayed status' to find it
+          description: >-
+            A full partition rejects new records.
+      - alert: MoldauDelayClockOffset
+        expr: abs(moldau_delay_clock_offset_seconds) > 5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          runbook: docs/operations/runbook.md#moldaudelayclockoffset
+          summary: >-
+            The clock of {{ $labels.instance }} has jumped or differs from other brokers: check its time service
+          description: >-
+            Delayed records may be late.
+      - alert: MoldauDelayedRecordsMismatch
+        expr: moldau_delay_mismatched_records_total > 0
+        labels: {severity: critical}
+        annotations:
+          runbook: docs/operations/runbook.md#moldaudelayedrecordsmismatch
+          summary: >-
+            Delayed records were {{ $labels.outcome }}: search the log of {{ $labels.instance }} for 'disagree'
+          description: >-
+            Consumers miss these records, or receive them twice. Other deliveries continue.
   - name: moldau-iceberg
     rules:
       - alert: MoldauTableBehind

@@ -38,6 +38,7 @@ const (
 	groupSQL          = "sql"
 	groupMirror       = "mirror"
 	groupDiskless     = "diskless"
+	groupDelays       = "delays"
 	groupBackground   = "background"
 	groupPerfTest     = "perf-test"
 )
@@ -538,6 +539,10 @@ var targetRows = append([]row{
 		"µs",
 		target{speedup: 0.9},
 	},
+	{groupDelays, "delays-lateness", "Delayed records: p99 lateness at 1,000 per second", "ms", target{atMost: 200}},
+	{groupDelays, "delays-memory", "Ten million waiting records: additional memory", "MiB", target{atMost: 200}},
+	{groupDelays, "delays-restart", "Ten million waiting records: from a kill to a delivery", "s", target{atMost: 5}},
+	{groupDelays, "delays-burst", "A million records that are due at once: delivery time", "s", target{atMost: 30}},
 }, workloadRows()...)
 
 // nearMinimal returns a row whose target is at most 25% more CPU time per GB than the minimal C program needs.

@@ -115,6 +115,7 @@ func (s *suite) run(ctx context.Context) error {
 		{groupSQL, s.measureSQL},
 		{groupMirror, s.measureMirrors},
 		{groupDiskless, s.measureDiskless},
+		{groupDelays, s.measureDelays},
 		{groupBackground, s.measureBackground},
 		{groupMembers, s.measureGroupRestart},
 		{groupConsuming, s.measureGroups},

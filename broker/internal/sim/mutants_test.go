@@ -491,7 +491,7 @@ var bugs = []bug{
 // TestMutationsApplyToCurrentSource checks that the source text which each mutation replaces still exists in the
 // broker's code.
 func TestMutationsApplyToCurrentSource(t *testing.T) {
-	for _, b := range slices.Concat(bugs, disklessBugs) {
+	for _, b := range slices.Concat(bugs, switchableBugs) {
 		t.Run(b.name, func(t *testing.T) {
 			b.mutate(t, map[string][]byte{})
 		})

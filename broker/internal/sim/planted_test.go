@@ -32,16 +32,16 @@ func TestSimulationsDetectInjectedBugs(t *testing.T) {
 	}
 }
 
-// selectorSource is added to each package that has one of disklessBugs.
+// selectorSource is added to each package that has one of switchableBugs.
 const selectorSource = `package %s
 import ("os"; "sync")
 var plantedBug, plantedState = os.Getenv("PLANTED_BUG"), new(sync.Map)
 `
 
-// TestSimulationDetectsDisklessBugs compiles the broker once with all disklessBugs, and enables one in each run.
-func TestSimulationDetectsDisklessBugs(t *testing.T) {
+// TestSimulationDetectsSwitchableBugs compiles the broker once with all switchableBugs, and enables one per run.
+func TestSimulationDetectsSwitchableBugs(t *testing.T) {
 	sources := map[string][]byte{}
-	for _, b := range disklessBugs {
+	for _, b := range switchableBugs {
 		b.mutate(t, sources)
 		dir := filepath.Join("..", filepath.Dir(b.file))
 		sources[filepath.Join(dir, "planted.go")] = fmt.Appendf(nil, selectorSource, filepath.Base(dir))
@@ -52,7 +52,7 @@ func TestSimulationDetectsDisklessBugs(t *testing.T) {
 	if err != nil {
 		t.Fatalf("compile the bugs: %v\n%s", err, out)
 	}
-	for _, b := range disklessBugs {
+	for _, b := range switchableBugs {
 		t.Run(b.name, func(t *testing.T) {
 			cmd := exec.CommandContext(t.Context(), binary, append([]string{"-test.failfast"}, b.simulation...)...)
 			cmd.Env = append(os.Environ(), "PLANTED_BUG="+b.name)

@@ -354,6 +354,7 @@ func (t *term) offload(ctx context.Context, s *logState) error {
 				return err
 			}
 		}
+		end = min(end, l.IndexLimit())
 		if l != log || end <= s.local[0].start {
 			return nil
 		}

@@ -40,6 +40,7 @@ func allParts() []part {
 		{name: "s3", start: startS3Sink},
 		{name: "mirror", start: startMirror},
 		{name: "mirror-all-topics", needs: []string{"mirror"}, start: mirrorAllTopics},
+		{name: "delayed-queue", start: startDelayedQueue},
 		{name: "doctor", start: watchDoctor},
 		{name: "overviews", start: watchOverviews},
 		{name: "failover", prepare: addFailover},
