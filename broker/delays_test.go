@@ -192,6 +192,7 @@ func TestClockJumpReleasesNoDelayedRecord(t *testing.T) {
 
 func TestOnlyCommittedTransactionsScheduleAndCancel(t *testing.T) {
 	withDelayTopic(t, func(t *testing.T, f *delayFixture) {
+		f.dialOptions = []kgo.Opt{kgo.Dialer(f.cfg.Dial), kgo.DisableClientMetrics()}
 		cl := f.client(loginAs("root"), kgo.TransactionalID("t"))
 		for _, end := range []kgo.TransactionEndTry{kgo.TryAbort, kgo.TryCommit} {
 			f.send(fmt.Sprintf("later %v kept-%[1]v deliver-after=5s", end))

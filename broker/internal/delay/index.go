@@ -144,7 +144,8 @@ func (x *index) advance(ctx context.Context) (hasAdvanced bool, err error) {
 	}
 	end := log.LastStableOffset()
 	if x.schedule.Next < end {
-		if hasAdvanced, err = x.readLocked(log, generation, end); !hasAdvanced {
+		hasAdvanced, err = x.readLocked(log, generation, end)
+		if !hasAdvanced {
 			return false, err
 		}
 	}

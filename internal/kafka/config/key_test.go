@@ -45,7 +45,7 @@ func TestKeyTablesAreConsistent(t *testing.T) {
 		}
 	}
 	// The expected numbers of broker, topic and group configuration keys are those of Apache Kafka 4.4.0.
-	if n, m, g := len(brokerDef.keys), len(topicKeys), len(groupDef.keys); n != 379 || m != 38 || g != 27 {
+	if n, m, g := len(brokerDef.keys), len(topicKeys), len(groupKeys); n != 379 || m != 38 || g != 27 {
 		t.Errorf("%d broker, %d topic and %d group keys", n, m, g)
 	}
 	for name, want := range map[string]Dynamic{

@@ -21,6 +21,7 @@ func TestLocalStoreKeepsCommitsAndIsEmptyAfterDamage(t *testing.T) {
 		if clears {
 			must.OK(t, s.Clear())
 		}
+		s.Set([]byte("other"), nil)
 		old := string(s.Get(key))
 		s.Set(key, []byte(value))
 		defer s.Set(key, []byte("uncommitted"))

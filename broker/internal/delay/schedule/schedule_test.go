@@ -53,7 +53,7 @@ func (m *model) compact(deletesEnd kafka.Offset) {
 	}
 	var kept []record.Batch
 	for _, b := range m.log {
-		if b = must.Get(pass.Filter(b)); b != nil {
+		if b := must.Get(pass.Filter(b)); b != nil {
 			kept = append(kept, b.Clone())
 		}
 	}
