@@ -21,6 +21,8 @@ import (
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/compress"
+	"moldau.dev/moldau/internal/kafka/extension/observed"
 	"moldau.dev/moldau/internal/kafka/protocol"
 	"moldau.dev/moldau/internal/kafka/record"
 	"moldau.dev/moldau/moldautest"
@@ -115,6 +117,33 @@ func intArg(words []string, name string, fallback int32) int32 {
 	return fallback
 }
 
+// headerArgs returns the headers of the record with the given index, from arguments of the form INDEX:KEY=VALUE.
+func headerArgs(words []string, index int) (headers []record.Header) {
+	for _, word := range words {
+		if header, ok := strings.CutPrefix(word, fmt.Sprint(index, ":")); ok {
+			key, value, _ := strings.Cut(header, "=")
+			headers = append(headers, record.Header{Key: key, Value: []byte(value)})
+		}
+	}
+	return headers
+}
+
+func (f *shareFixture) observe() string {
+	req := &kmsg.DescribeProducersRequest{
+		Topics: []kmsg.DescribeProducersRequestTopic{{Topic: "t", Partitions: []int32{0}}},
+	}
+	observed.Put(&req.UnknownTags, observed.ShareGroup("g"))
+	observed.Put(&req.Topics[0].UnknownTags, observed.PartitionOffsets{})
+	resp := f.request(req).(*kmsg.DescribeProducersResponse)
+	seen, _ := observed.Get[observed.Partition](&resp.Topics[0].Partitions[0].UnknownTags)
+	q := seen.Queue
+	if q == nil {
+		return "nothing"
+	}
+	return fmt.Sprintf("lag=%d acquired=%d retrying=%d expired=%d dead=%d idle=%t full=%t",
+		q.Lag, q.Acquired, q.Retrying, q.ExpiredRecords, q.DeadLetters, q.Idle, q.AtRetryLimit)
+}
+
 func failure(code int16) string { return strings.TrimSuffix(protocol.ErrorName(code), "NONE") }
 
 // do runs one script step and returns its output.
@@ -128,6 +157,8 @@ func (f *shareFixture) do(step string, words []string) string {
 		}
 	case "response":
 		return <-f.member(words[0]).response
+	case "observe":
+		return f.observe()
 	case "die":
 		f.member(words[0]).Close()
 		delete(f.members, words[0])
@@ -232,10 +263,13 @@ func (f *shareFixture) topicStep(step string, words []string) (output string) {
 	switch step {
 	case "produce":
 		n, _ := strconv.Atoi(words[0])
-		b := record.NewBuilder(record.NewOptions(0))
-		for range n {
-			b.Append(time.Now().UnixMilli(), fmt.Append(nil, "k", intArg(words, "key", int32(f.produced))),
-				fmt.Appendf(nil, "v%0*d", intArg(words, "size", 1), f.produced))
+		o := record.NewOptions(0)
+		o.Codec = compress.Codec(intArg(words, "codec", 0))
+		b := record.NewBuilder(o)
+		for i := range n {
+			age := 1000 * int64(intArg(words, fmt.Sprint("age", i), 0))
+			b.Append(time.Now().UnixMilli()-age, fmt.Append(nil, "k", intArg(words, "key", int32(f.produced))),
+				fmt.Appendf(nil, "v%0*d", intArg(words, "size", 1), f.produced), headerArgs(words, i)...)
 			f.produced++
 		}
 		return failure(f.request(&kmsg.ProduceRequest{

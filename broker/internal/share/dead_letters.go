@@ -189,7 +189,7 @@ func (b *dlqWriter) copyBatch() error {
 		}
 		b.addHeadersOnly(batch.Offset(&r))
 		if b.canAdd() && b.next == batch.Offset(&r) {
-			b.add(r.Key, r.Value)
+			b.add(r.Key, r.Value, r.Headers...)
 		}
 	}
 	b.addHeadersOnly(batch.NextOffset())
@@ -210,14 +210,19 @@ func (b *dlqWriter) addHeadersOnly(end kafka.Offset) {
 	}
 }
 
-// add appends the dead-letter record for the next source record to the batch, if there is room. It omits the key and
-// value if they exceed the dead-letter topic's maximum batch size.
-func (b *dlqWriter) add(key, value []byte) {
+// add appends the dead-letter record for the next source record to the batch, if there is room. It omits the key,
+// the value and the original headers if they exceed the dead-letter topic's maximum batch size.
+//
+// Differs from Kafka: a dead letter of a share group keeps the record's headers if its topic has moldau.queue.enable.
+func (b *dlqWriter) add(key, value []byte, original ...record.Header) {
 	// framing is an upper bound on the bytes that the length and delta fields take in a record with six headers.
-	const framing = 80
+	// headerFraming is the same for each further header.
+	const framing, headerFraming = 80, 10
 	cause := "Offset delivery count exceeded the threshold."
 	if b.pending[0].Rejected {
 		cause = "Offset rejected by client."
+	} else if b.pending[0].Expired {
+		cause = "Record expired."
 	}
 	headers := []record.Header{
 		{Key: "__dlq.errors.topic", Value: []byte(b.replica.TopicPartition().Topic)},
@@ -231,10 +236,18 @@ func (b *dlqWriter) add(key, value []byte) {
 	for _, h := range headers {
 		size += len(h.Key) + len(h.Value)
 	}
-	if record.HeaderSize+size+len(key)+len(value) > b.maxBatchSize {
-		key, value = nil, nil
+	own, copied := len(headers), len(key)+len(value)
+	for _, h := range original {
+		if b.isQueueTopic() && !strings.HasPrefix(h.Key, "__dlq.errors.") {
+			headers = append(headers, h)
+			copied += headerFraming + len(h.Key) + len(h.Value)
+		}
 	}
-	b.full = b.batch.Count() > 0 && b.batch.Len()+size+len(key)+len(value) > min(b.maxBatchSize, maxDLQWriteSize)
+	if record.HeaderSize+size+copied > b.maxBatchSize {
+		key, value = nil, nil
+		headers, copied = headers[:own], 0
+	}
+	b.full = b.batch.Count() > 0 && b.batch.Len()+size+copied > min(b.maxBatchSize, maxDLQWriteSize)
 	if b.full {
 		return
 	}

@@ -3,9 +3,9 @@
 //
 // As a partition leader, Service keeps the members' share sessions (session.go) and a share partition for each
 // partition that a group reads (partition.go, load.go). Requests acquire records from share partitions (fetch.go) and
-// acknowledge them (acknowledge.go). Records that a group rejects or fails to process go to its dead-letter queue
-// (dead_letters.go). The Persister routes share state requests to the responsible Coordinator, in batches if it is
-// remote and by a direct call if it is local.
+// acknowledge them (acknowledge.go). A fetch skips expired records (expiry.go). Records that a group rejects or fails
+// to process go to its dead-letter queue (dead_letters.go). The Persister routes share state requests to the
+// responsible Coordinator, in batches if it is remote and by a direct call if it is local.
 //
 // Invariants:
 //

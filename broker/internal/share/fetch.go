@@ -1,6 +1,7 @@
 package share
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -214,28 +215,20 @@ func (f *fetchState) acquireLocked(src *fetchPartition, got *replica.FetchResult
 	demand := sharepartition.AcquireRequest{
 		Member: f.session.ID, MaxRecords: f.MaxRecords, RecordLimit: f.Mode == RecordLimit, BatchSize: f.BatchSize,
 	}
+	expiry := p.newExpiryScanLocked(now)
+	if expiry != nil {
+		defer expiryScans.Put(expiry)
+	}
 	src.acquired = p.core.Acquire(now, demand, func(yield func(sharepartition.LogBatch) bool) {
-		err = got.Records.Extents(func(e segment.Extent) bool {
-			seen = append(seen, e)
-			for len(got.Aborted) > 0 && got.Aborted[0].LastOffset < e.First {
-				// Drop the aborted transactions that end before this batch, so that checking all batches does not take
-				// quadratic time.
-				got.Aborted = got.Aborted[1:]
-			}
-			return yield(sharepartition.LogBatch{
-				First:         e.First,
-				End:           e.End,
-				Undeliverable: !e.HasData || isAborted(e, got.Aborted),
-			})
-		})
+		seen, err = yieldBatches(got, expiry, yield)
 	})
 	if len(src.acquired) == 0 {
 		if err != nil {
 			src.err = kafka.Errorf(kerr.KafkaStorageError, "cannot read the log of %v; check it with moldau log verify",
 				src.name)
 		} else if p.core.Version() != before {
-			// Retry the fetch immediately. It only archived undeliverable records, and deliverable ones may follow
-			// them.
+			// Retry the fetch immediately. It only skipped undeliverable or expired records, and deliverable ones may
+			// follow them.
 			f.waiter.notify()
 		}
 		return
@@ -252,6 +245,28 @@ func (f *fetchState) acquireLocked(src *fetchPartition, got *replica.FetchResult
 	if p.nextExpiry.IsZero() || now.Add(p.core.Config.LockDuration).Before(p.nextExpiry) {
 		p.work.notify()
 	}
+}
+
+// yieldBatches yields the batches of a read, and returns those that it has looked at. expiry may be nil.
+func yieldBatches(
+	got *replica.FetchResult, expiry *expiryScan, yield func(sharepartition.LogBatch) bool,
+) (seen []segment.Extent, _ error) {
+	var readErr error
+	err := got.Records.Extents(func(e segment.Extent) (more bool) {
+		seen = append(seen, e)
+		for len(got.Aborted) > 0 && got.Aborted[0].LastOffset < e.First {
+			// Drop the aborted transactions that end before this batch, so that checking all batches does not take
+			// quadratic time.
+			got.Aborted = got.Aborted[1:]
+		}
+		b := sharepartition.LogBatch{First: e.First, End: e.End, Undeliverable: !e.HasData || isAborted(e, got.Aborted)}
+		if expiry == nil || b.Undeliverable {
+			return yield(b)
+		}
+		more, readErr = expiry.yieldParts(got.Records, e, yield)
+		return more
+	})
+	return seen, cmp.Or(err, readErr)
 }
 
 func isAborted(e segment.Extent, all []producerstate.AbortedTxn) bool {

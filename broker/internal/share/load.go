@@ -29,10 +29,10 @@ func (p *partition) load(tickets int) error {
 	}
 	settings, isolation := p.configuration()
 	// Rebuild the in-memory state if the share coordinator's state differs from what this broker last wrote. Also
-	// compare the number of acknowledged or archived records, because a re-created group can have the same state epoch
+	// compare the end and the number of complete records, because a re-created group can have the same state epoch
 	// and start offset as before.
 	if core == nil || stored.StateEpoch != p.stateEpoch || stored.StartOffset != p.storedStart ||
-		countComplete(stored) < p.storedComplete {
+		countComplete(stored) < p.storedComplete || stored.End() < p.storedEnd {
 		p.stateEpoch = stored.StateEpoch
 		switch end := min(diverging, p.replica.Log().LogEndOffset()); {
 		case stored.StartOffset < 0:
@@ -43,8 +43,8 @@ func (p *partition) load(tickets int) error {
 		if err != nil {
 			return err
 		}
-		core = sharepartition.New(settings, stored)
-		p.storedStart = stored.StartOffset
+		core = sharepartition.New(time.Now(), settings, stored)
+		p.storedStart, p.storedEnd = stored.StartOffset, stored.End()
 		p.storedComplete = countComplete(stored)
 		p.Stats.LoadTime.Observe(time.Since(startTime))
 	}

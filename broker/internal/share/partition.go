@@ -34,10 +34,10 @@ type partition struct {
 	// users is the number of share sessions that use the partition. tickets counts the sessions that have ever used it,
 	// and gives each new session a sequence number. Service.mu guards both fields.
 	users, tickets int
-	// stateEpoch, storedStart and storedComplete are local copies of the values stored by the share coordinator. Only
-	// the partition's goroutine accesses them.
+	// stateEpoch, storedComplete, storedStart and storedEnd describe the state that the share coordinator has stored.
+	// Only the partition's goroutine accesses them.
 	stateEpoch, storedComplete int32
-	storedStart                kafka.Offset
+	storedStart, storedEnd     kafka.Offset
 	skipLog                    rate.Sometimes
 
 	// mu guards the fields below. A fetch holds it while reading batch headers from the log, so that a concurrent fetch
@@ -53,8 +53,8 @@ type partition struct {
 	// progress wakes requests that wait for their acknowledgements to be saved. It is closed and replaced whenever the
 	// share partition's state is saved or reloaded.
 	progress chan struct{}
-	// nextExpiry is when the partition's goroutine next checks for expired acquisition locks. It is zero if no check is
-	// scheduled.
+	// nextExpiry is when the partition's goroutine next checks for the end of locks and back-offs. It is zero if no
+	// check is scheduled.
 	nextExpiry time.Time
 	// dlqWriteInFlight is set while dead letters are being written.
 	dlqWriteInFlight bool
@@ -117,7 +117,11 @@ func (u *partitionRef) dropLocked() {
 func (p *partition) lock() {
 	p.mu.Lock()
 	if p.core != nil {
+		hadBackoff := p.core.Config.HasBackoff()
 		p.core.Config, p.isolation = p.configuration()
+		if hadBackoff && !p.core.Config.HasBackoff() {
+			p.work.notify()
+		}
 		p.core.Trim(p.replica.Log().LogStartOffset())
 	}
 }
@@ -141,6 +145,7 @@ func (p *partition) configuration() (sharepartition.Config, replica.Isolation) {
 		MaxRecordLocks: g.SharePartitionMaxRecordLocks, RenewEnabled: g.ShareRenewAcknowledgeEnable,
 		HasDeadLetterQueue: g.DeadLetterQueueTopicName != "" &&
 			p.opts.Replicas.Image().Feature(metadata.FeatureShareVersion) >= minDLQShareVersion,
+		Queue: g.Queue,
 	}, isolation
 }
 
@@ -154,11 +159,11 @@ func (p *partition) wakeWaiterLocked() {
 	}
 }
 
-func (p *partition) releaseAll(member string) {
+func (p *partition) releaseAll(member string, orderly bool) {
 	p.lock()
 	defer p.unlock()
 	if p.core != nil {
-		p.activity.Released += int64(p.core.ReleaseAll(member))
+		p.activity.Released += int64(p.core.ReleaseAll(time.Now(), member, orderly))
 	}
 }
 
@@ -216,10 +221,13 @@ func (p *partition) stopIfUnused(tickets int) {
 	}
 }
 
-// save expires record locks and writes all unsaved changes to the coordinator.
+// save ends the locks and back-offs that are due, and writes all unsaved changes to the coordinator.
 func (p *partition) save() error {
 	p.lock()
 	p.activity.Expired += int64(p.core.Expire(time.Now()))
+	if p.core.EndBackoffs(time.Now()) {
+		p.wakeWaiterLocked()
+	}
 	version, update, skips := p.core.Version(), p.core.Unsaved(), p.core.TakeSkips()
 	saved := p.core.IsSaved(version)
 	p.mu.Unlock()
@@ -230,7 +238,7 @@ func (p *partition) save() error {
 		return err
 	}
 	p.reportSkips(skips)
-	p.storedStart = update.StartOffset
+	p.storedStart, p.storedEnd = update.StartOffset, max(p.storedEnd, update.End())
 	p.storedComplete = update.DeliveryCompleteCount
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -245,15 +253,17 @@ func (p *partition) notifyProgressLocked() {
 	p.progress = make(chan struct{})
 }
 
-// scheduleWork sets the timer for the next expiry of an acquisition lock, and starts any pending write to the
-// dead-letter queue. It reports whether the partition is idle.
+// scheduleWork sets the timer for the next end of a lock or a back-off, and starts any pending write to the
+// dead-letter queue. It reports whether the partition is idle. A partition stays loaded during a back-off, because the
+// stored end of the back-off depends on the wall clock.
 func (p *partition) scheduleWork(timer *time.Timer) (idle bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	core, summary := p.core, p.core.Summary()
-	if now := time.Now(); !p.nextExpiry.After(now) || summary.Acquired > 0 && summary.NextExpiry.Before(p.nextExpiry) {
+	hasDeadline := !summary.NextExpiry.IsZero()
+	if now := time.Now(); !p.nextExpiry.After(now) || hasDeadline && summary.NextExpiry.Before(p.nextExpiry) {
 		p.nextExpiry = summary.NextExpiry
-		if summary.Acquired > 0 {
+		if hasDeadline {
 			timer.Reset(p.nextExpiry.Sub(now))
 		}
 	}
@@ -270,7 +280,7 @@ func (p *partition) scheduleWork(timer *time.Timer) (idle bool) {
 			p.work.notify()
 		})
 	}
-	return summary.Acquired == 0 && summary.Archiving == 0 && core.IsSaved(core.Version())
+	return !hasDeadline && summary.Archiving == 0 && core.IsSaved(core.Version())
 }
 
 // persist sends a request to the share coordinator and retries while the coordinator is unavailable. The returned error

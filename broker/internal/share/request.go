@@ -164,7 +164,7 @@ func (s *Service) Serve(ctx context.Context, req *Request) (*Response, error) {
 	}
 	switch {
 	case req.Epoch == FinalEpoch:
-		s.closeSession(sn)
+		s.closeSession(sn, true)
 	case f != nil && !req.Renews:
 		s.fetch(ctx, sn, req, startTime.Add(f.MaxWait), resp)
 	}

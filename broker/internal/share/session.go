@@ -99,7 +99,7 @@ func (s *Service) findOrOpenSession(ctx context.Context, req *Request) (*session
 func (s *Service) openLocked(ctx context.Context, m Member) *session {
 	sn := &session{Member: m, byName: map[Partition]*entry{}, ended: make(chan struct{})}
 	sn.unwatch = context.AfterFunc(ctx, func() {
-		if s.closeSession(sn) {
+		if s.closeSession(sn, false) {
 			s.Stats.Evictions.Add(1)
 		}
 	})
@@ -131,7 +131,8 @@ func (sn *session) hasEnded() bool {
 }
 
 // closeSession ends a session and releases its member's records. It returns false if the session had already ended.
-func (s *Service) closeSession(sn *session) bool {
+// orderly is true if the member has asked for it.
+func (s *Service) closeSession(sn *session, orderly bool) bool {
 	s.mu.Lock()
 	open := !sn.hasEnded()
 	if open {
@@ -145,7 +146,7 @@ func (s *Service) closeSession(sn *session) bool {
 		// Release the member's records in all of the group's share partitions, including those that it has removed from
 		// its session.
 		if p.key.Group == sn.Group {
-			p.releaseAll(sn.ID)
+			p.releaseAll(sn.ID, orderly)
 		}
 	}
 	return true

@@ -87,6 +87,8 @@ type PartitionInfo struct {
 	Lag int64
 	// MaxInFlight is the limit on in-flight records (share.partition.max.record.locks).
 	MaxInFlight int
+	// HasBackoff is set if the group has a back-off, and HasSessions if a member fetches from the partition.
+	HasBackoff, HasSessions bool
 	sharepartition.Summary
 	Activity
 }
@@ -94,12 +96,14 @@ type PartitionInfo struct {
 // Snapshot returns the share partitions, sorted by group and partition.
 func (s *Service) Snapshot() (all []PartitionInfo) {
 	for _, p := range s.allPartitions() {
+		users, _ := p.usage()
 		p.mu.Lock()
 		if p.core != nil {
 			summary := p.core.Summary()
 			lag := max(0, int64(p.replica.Log().HighWatermark()-summary.StartOffset)-int64(summary.Complete))
 			all = append(all, PartitionInfo{
-				p.key.Group, p.replica.TopicPartition(), lag, p.core.Config.MaxRecordLocks, summary, p.activity,
+				p.key.Group, p.replica.TopicPartition(), lag, p.core.Config.MaxRecordLocks,
+				p.core.Config.HasBackoff(), users > 0, summary, p.activity,
 			})
 		}
 		p.mu.Unlock()

@@ -28,6 +28,7 @@ type messagePartition struct {
 	ErrorCode    int16
 	ErrorMessage *string
 	sharestate.State
+	UnknownTags kmsg.Tags
 }
 
 func messageOf(wire any) (m message) {
@@ -41,6 +42,10 @@ func (m message) fill(wire any) { convert(reflect.ValueOf(wire).Elem(), reflect.
 func convert(to, from reflect.Value) {
 	switch to.Kind() {
 	case reflect.Struct:
+		if to.Type() == from.Type() {
+			to.Set(from)
+			return
+		}
 		for i := range to.NumField() {
 			if field := to.Type().Field(i); field.Anonymous {
 				convert(to.Field(i), from)
@@ -74,7 +79,7 @@ func respond(req kmsg.Request, handle func([]sharestate.Request) []stateResult) 
 			all = append(all, sharestate.Request{
 				API:   kmsg.Key(req.Key()),
 				Key:   Partition{t.TopicID, p.Partition}.stateKey(m.GroupID),
-				State: p.State,
+				State: p.WithTags(&p.UnknownTags),
 			})
 		}
 	}
@@ -84,8 +89,12 @@ func respond(req kmsg.Request, handle func([]sharestate.Request) []stateResult) 
 			if a.err != nil {
 				a.State = sharestate.State{DeliveryCompleteCount: -1}
 			}
+			var tags kmsg.Tags
+			if api := kmsg.Key(req.Key()); api == kmsg.ReadShareGroupState || api == kmsg.ReadShareGroupStateSummary {
+				tags = a.Tags()
+			}
 			t.Partitions[i] = messagePartition{
-				t.Partitions[i].Partition, protocol.Code(a.err), protocol.Message(a.err), a.State,
+				t.Partitions[i].Partition, protocol.Code(a.err), protocol.Message(a.err), a.State, tags,
 			}
 		}
 		results = results[len(t.Partitions):]
@@ -103,7 +112,8 @@ func requestOf(all []sharestate.Request) kmsg.Request {
 			m.Topics = append(m.Topics, messageTopic{TopicID: r.Key.TopicID})
 		}
 		t := &m.Topics[topics[r.Key.TopicID]]
-		t.Partitions = append(t.Partitions, messagePartition{Partition: r.Key.Partition, State: r.State})
+		t.Partitions = append(t.Partitions,
+			messagePartition{Partition: r.Key.Partition, State: r.State, UnknownTags: r.Tags()})
 	}
 	req := all[0].API.Request()
 	req.SetVersion(req.MaxVersion())
@@ -115,7 +125,7 @@ func resultsOf(resp kmsg.Response) (map[Partition]stateResult, error) {
 	results := map[Partition]stateResult{}
 	for _, t := range messageOf(resp).Topics {
 		for _, p := range t.Partitions {
-			a := stateResult{p.State, kerr.ErrorForCode(p.ErrorCode)}
+			a := stateResult{p.WithTags(&p.UnknownTags), kerr.ErrorForCode(p.ErrorCode)}
 			if a.err != nil && p.ErrorMessage != nil {
 				a.err = kafka.Errorf(kerr.TypedErrorForCode(p.ErrorCode), "%s", *p.ErrorMessage)
 			}

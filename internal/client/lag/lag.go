@@ -86,6 +86,7 @@ const (
 	CatchingUp      Cause = "catching-up"
 	LocksExpire     Cause = "locks-expire"
 	Released        Cause = "released"
+	Retrying        Cause = "retrying"
 	NotReady        Cause = "not-ready"
 	Unknown         Cause = "unknown"
 )

@@ -17,14 +17,18 @@ func (q *analysis) queueCauses() []cause {
 		// The previous rule handles topics without subscribers. Any other unassigned partition will be assigned soon,
 		// so report its cause of lag as unknown, not as a missing consumer.
 		{q.whenBehind(func(p *Partition) bool { return p.Owner == nil }), q.unknownFinding},
+		{func(p *Partition) bool { return p.Queue != nil && p.Queue.AtRetryLimit }, q.retryLimitFinding},
 		{
 			q.whenBehind(func(p *Partition) bool { return p.isRedelivering() && p.Queue.Expired > p.Queue.Released }),
 			q.locksExpireFinding,
 		},
+		{q.whenBehind((*Partition).isMostlyRetrying), q.retryingFinding},
 		{q.whenBehind((*Partition).isRedelivering), q.releasedFinding},
 		{q.whenBehind(q.hasStuckRecord), q.stuckRecordFinding},
 		{
-			q.whenBehind(func(p *Partition) bool { return p.Queue == nil || p.Queue.FetchedAgo > q.tolerance }),
+			q.whenBehind(func(p *Partition) bool {
+				return p.Queue == nil || p.Queue.Idle || p.Queue.FetchedAgo > q.tolerance
+			}),
 			q.noFetchesFinding,
 		},
 		{q.whenBehind(func(p *Partition) bool {
@@ -43,12 +47,43 @@ func (q *analysis) subscribes(topic string) bool {
 
 // isRedelivering reports whether a share group is redelivering records. That is the case if either condition holds:
 //
-//   - The oldest unacknowledged record has been delivered more than once.
+//   - The oldest unacknowledged record has been delivered more than once, and holds back the others because the group
+//     has no back-off.
 //   - Most deliveries end in a release or a lock timeout. This detects redelivery even if the oldest record has just
 //     been discarded at the delivery limit.
 func (p *Partition) isRedelivering() bool {
 	s := p.Queue
-	return s != nil && (s.Deliveries > 1 || s.Expired+s.Released > s.Accepted+s.Rejected)
+	return s != nil && (s.Deliveries > 1 && !s.HasBackoff || s.Expired+s.Released > s.Accepted+s.Rejected)
+}
+
+// isMostlyRetrying reports whether a back-off explains the age of the oldest record, and no backlog does. That is the
+// case if fewer records are ready than wait for a retry, or if a working group can acquire all of them at once.
+func (p *Partition) isMostlyRetrying() bool {
+	s := p.Queue
+	if s == nil || s.Retrying == 0 {
+		return false
+	}
+	ready := s.Lag - s.Retrying - s.Acquired
+	return ready < s.Retrying || s.Acquired > 0 && ready < s.MaxInFlight-s.Acquired
+}
+
+func (q *analysis) retryingFinding(ps []*Partition) Finding {
+	return Finding{
+		Cause:    Retrying,
+		Summary:  fmt.Sprintf("Records of %s have failed and wait for their next delivery.", formatPartitions(ps)),
+		Evidence: append(partitionEvidence(ps, deliveryEvidence), q.lagEvidence(ps)),
+		Hint:     "They do not block other records. Check the members' logs to see why they fail.",
+		Command:  "moldau configs describe group " + human.ShellQuote(q.Name) + " moldau.share.retry.backoff.ms",
+	}
+}
+
+func (q *analysis) retryLimitFinding(ps []*Partition) Finding {
+	f := q.retryingFinding(ps)
+	f.Summary = fmt.Sprintf("So many records of %s wait for a retry that no new ones are delivered.",
+		formatPartitions(ps))
+	f.Hint = "Check the members' logs to see why the records fail. Reject records that cannot be processed, " +
+		"shorten the back-off, or add partitions."
+	return f
 }
 
 // hasStuckRecord reports whether one unacknowledged record prevents a share group's start offset from advancing. A
@@ -59,6 +94,9 @@ func (q *analysis) hasStuckRecord(p *Partition) bool {
 		return false
 	}
 	done := p.HighWatermark - p.Queue.StartOffset - p.Queue.Lag
+	if p.Queue.HasBackoff && p.Queue.Deliveries > 1 {
+		done = 0 // The later records were acknowledged during the back-off.
+	}
 	return p.Queue.AcquiredBy != "" && (p.Queue.AcknowledgedAgo > q.tolerance || done > 10*p.Queue.Acquired)
 }
 
@@ -132,16 +170,23 @@ func (q *analysis) backlogFinding(ps []*Partition) Finding {
 }
 
 func (p *Partition) isAtInFlightLimit() bool {
+	if p.Queue.HasBackoff {
+		return p.Queue.Acquired >= p.Queue.MaxInFlight
+	}
 	return p.Queue.EndOffset-p.Queue.StartOffset >= p.Queue.MaxInFlight
 }
 
 func deliveryEvidence(p *Partition) string {
 	s := p.Queue
-	if s == nil {
+	if s == nil || s.Idle {
 		return fmt.Sprintf("the start offset is %d; no member fetches from its leader", p.Committed)
 	}
-	return fmt.Sprintf("from offset %d, %d of at most %d are in flight and %d with members; in %s: "+
-		"%d accepted, %d released, %d rejected, %d timed out",
-		s.StartOffset, s.EndOffset-s.StartOffset, s.MaxInFlight, s.Acquired, formatDuration(s.Age), s.Accepted,
-		s.Released, s.Rejected, s.Expired)
+	state := fmt.Sprintf("%d of at most %d are in flight and %d with members",
+		s.EndOffset-s.StartOffset, s.MaxInFlight, s.Acquired)
+	if s.HasBackoff {
+		state = fmt.Sprintf("%d wait for a retry and %d of at most %d are with members",
+			s.Retrying, s.Acquired, s.MaxInFlight)
+	}
+	return fmt.Sprintf("from offset %d, %s; in %s: %d accepted, %d released, %d rejected, %d timed out",
+		s.StartOffset, state, formatDuration(s.Age), s.Accepted, s.Released, s.Rejected, s.Expired)
 }

@@ -28,6 +28,14 @@ func TestExplainIdentifiesCauseOfShareGroupLag(t *testing.T) {
 			p.Queue.Deliveries = 3
 			p.Queue.Released = 2
 		},
+		"Records of jobs-0 have failed": func(_ *Group, p *Partition) { p.Queue.Retrying = 90 },
+		"So many records of jobs-0":     func(_ *Group, p *Partition) { p.Queue.AtRetryLimit = true },
+		"w at h is assigned":            func(_ *Group, p *Partition) { p.Queue.Idle = true },
+		"With 1 member": func(_ *Group, p *Partition) { // One retry does not explain a backlog.
+			p.Queue.HasBackoff = true
+			p.Queue.Retrying = 1
+			p.Queue.Deliveries = 3
+		},
 		"Members release most": func(_ *Group, p *Partition) { p.Queue.Released = 80 },
 		"w at h holds record 10": func(_ *Group, p *Partition) {
 			p.Queue.AcquiredBy = "m"

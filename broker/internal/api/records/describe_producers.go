@@ -2,6 +2,7 @@ package records
 
 import (
 	"context"
+	"iter"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -16,14 +17,14 @@ import (
 // Differs from Kafka: a partition that is listed twice in DescribeProducers is described only once, because it can have
 // thousands of producers and a request can list it a million times.
 func (h *Handlers) DescribeProducers(
-	_ context.Context, rc *request.Context, req *kmsg.DescribeProducersRequest,
+	ctx context.Context, rc *request.Context, req *kmsg.DescribeProducersRequest,
 ) (*kmsg.DescribeProducersResponse, error) {
 	resp := req.ResponseKind().(*kmsg.DescribeProducersResponse)
 	seen := make(map[kafka.TopicPartition]bool)
 	var queues map[kafka.TopicPartition]*observed.Queue
 	group, ok := observed.Get[observed.ShareGroup](&req.UnknownTags)
 	if ok && rc.Allows(kmsg.ACLOperationDescribe, request.Group(string(group))) {
-		queues = h.Shares.Observe(string(group))
+		queues = h.Shares.Observe(ctx, string(group), readablePartitions(rc, req))
 	}
 	for _, t := range req.Topics {
 		topic := kmsg.NewDescribeProducersResponseTopic()
@@ -47,6 +48,20 @@ func (h *Handlers) DescribeProducers(
 		resp.Topics = append(resp.Topics, topic)
 	}
 	return resp, nil
+}
+
+// readablePartitions yields the partitions of a request that the client may read.
+func readablePartitions(rc *request.Context, req *kmsg.DescribeProducersRequest) iter.Seq[kafka.TopicPartition] {
+	return func(yield func(kafka.TopicPartition) bool) {
+		for _, t := range req.Topics {
+			allowed := rc.Allows(kmsg.ACLOperationRead, request.Topic(t.Topic))
+			for _, p := range t.Partitions {
+				if allowed && !yield(kafka.TopicPartition{Topic: t.Topic, Partition: p}) {
+					return
+				}
+			}
+		}
+	}
 }
 
 func (h *Handlers) describeProducers(tp kafka.TopicPartition, err error) kmsg.DescribeProducersResponseTopicPartition {

@@ -100,6 +100,7 @@ func (p *Partition) Acknowledge(now time.Time, member string, acks []Acknowledge
 				r.deadline = now.Add(p.Config.LockDuration)
 			} else {
 				r.recordState = p.nextState(r.recordState, v.kind)
+				p.startBackoff(now, r)
 			}
 			if v.kind == Release && r.state == sharestate.Archived {
 				exhausted += int64(r.len())
@@ -158,19 +159,25 @@ func (p *Partition) nextState(held recordState, kind int8) recordState {
 }
 
 // ReleaseAll releases the records of a member whose session has ended, and returns their number.
-func (p *Partition) ReleaseAll(member string) int {
-	return p.release(func(f *recordState) bool { return f.holder == member })
+//
+// A member that closes its session in an orderly way often holds records that it has only prefetched, so their first
+// delivery causes no back-off. Later ones do, because the record may be the reason why members exit.
+func (p *Partition) ReleaseAll(now time.Time, member string, orderly bool) int {
+	return p.release(now, orderly, func(f *recordState) bool { return f.holder == member })
 }
 
 // Expire releases the records whose locks have expired, and returns their number.
 func (p *Partition) Expire(now time.Time) int {
-	return p.release(func(f *recordState) bool { return !f.deadline.After(now) })
+	return p.release(now, false, func(f *recordState) bool { return !f.deadline.After(now) })
 }
 
-func (p *Partition) release(due func(*recordState) bool) (n int) {
+func (p *Partition) release(now time.Time, orderly bool, due func(*recordState) bool) (n int) {
 	for i := range p.runs {
 		if r := &p.runs[i]; r.state == sharestate.Acquired && due(&r.recordState) {
 			r.recordState, n = p.nextState(r.recordState, Release), n+r.len()
+			if !orderly || r.count > 1 {
+				p.startBackoff(now, r)
+			}
 			if r.state == sharestate.Archived {
 				p.skips.DeliveryLimit += int64(r.len())
 			}

@@ -23,12 +23,14 @@ type AcquireRequest struct {
 	BatchSize int
 }
 
-// LogBatch is the offset range of a record batch in the log.
+// LogBatch is the offset range of a record batch in the log, or of a part of one.
 type LogBatch struct {
 	First, End kafka.Offset
 	// Undeliverable indicates that the batch has no deliverable records, because it is a transaction marker, is
 	// aborted, or is empty.
 	Undeliverable bool
+	// Expired indicates that each offset has a record that has expired.
+	Expired bool
 }
 
 // maxInFlight is a hard limit on the in-flight records of a share partition. It is enforced even in the middle of a
@@ -45,13 +47,13 @@ func (p *Partition) NextFetchOffset() (kafka.Offset, bool) {
 // nextDeliverable returns the first range of offsets at or after from that a member can acquire. The range may lie
 // beyond the in-flight records.
 func (p *Partition) nextDeliverable(from kafka.Offset) (run, bool) {
-	for _, r := range p.runs[p.find(from):] {
-		if r.isDeliverable() {
-			r.first = max(r.first, from)
-			return r, true
+	soft, hard := p.room()
+	for i := p.find(from); i < len(p.runs); i++ {
+		if r := &p.runs[i]; r.isDeliverable() {
+			return run{max(r.first, from), r.end, r.recordState}, soft > 0 || !p.Config.HasBackoff()
 		}
 	}
-	return run{first: p.end, end: p.start + maxInFlight}, int(p.end-p.start) < min(p.Config.MaxRecordLocks, maxInFlight)
+	return run{first: p.end, end: p.end + kafka.Offset(hard)}, min(soft, hard) > 0
 }
 
 // Acquire locks records for a member and returns their ranges in order. log yields the batches starting at
@@ -72,10 +74,10 @@ func (p *Partition) Acquire(now time.Time, d AcquireRequest, log iter.Seq[LogBat
 		if b.First > at {
 			p.archive(at, b.First, sharestate.Available)
 			if a.n == 0 {
-				p.compact()
+				p.advanceStart()
 			}
 		}
-		if !a.take(max(at, b.First), b.End) {
+		if !a.take(max(at, b.First), b.End, b.Expired) {
 			break
 		}
 		at = max(at, b.End)
@@ -102,12 +104,18 @@ type acquisition struct {
 }
 
 // take acquires records from one log batch, and reports whether to continue with the next batch.
-func (a *acquisition) take(at, end kafka.Offset) bool {
+func (a *acquisition) take(at, end kafka.Offset, expired bool) bool {
 	p := a.p
 	for {
 		r, ok := p.nextDeliverable(at)
 		if !ok || r.first >= end {
-			return ok && a.n < a.MaxRecords
+			return ok && a.n < a.MaxRecords && (!p.Config.HasBackoff() || r.first-end <= maxRetryGap)
+		}
+		r.end = min(r.end, end)
+		if expired {
+			p.skipExpired(r)
+			at = r.end
+			continue
 		}
 		portion, throttle := p.redeliveryLimit(r.recordState)
 		switch {
@@ -118,11 +126,10 @@ func (a *acquisition) take(at, end kafka.Offset) bool {
 		case (throttle || a.throttled) && r.count+1 != a.ranges[0].DeliveryCount:
 			return false
 		}
-		r.end = min(r.end, end)
 		if a.RecordLimit {
 			r.end = min(r.end, r.first+kafka.Offset(a.MaxRecords-a.n))
-			if r.first == p.end {
-				r.end = min(r.end, p.start+kafka.Offset(p.Config.MaxRecordLocks))
+			if room, _ := p.room(); r.first == p.end || p.Config.HasBackoff() {
+				r.end = min(r.end, r.first+kafka.Offset(room))
 			}
 		}
 		if r.len() == 0 {
@@ -134,7 +141,7 @@ func (a *acquisition) take(at, end kafka.Offset) bool {
 			holder:   a.Member,
 			deadline: a.deadline,
 		}
-		p.isolate(r.first, r.end)[0] = r
+		p.put(r)
 		if n := len(a.ranges); n > 0 && !a.RecordLimit && a.ranges[n-1].Len() >= int64(a.BatchSize) {
 			a.ranges = append(a.ranges, r.batch())
 		} else {
@@ -142,6 +149,27 @@ func (a *acquisition) take(at, end kafka.Offset) bool {
 		}
 		a.n, at = a.n+r.len(), r.end
 	}
+}
+
+// skipExpired archives deliverable records that have expired, or passes them to the dead-letter queue.
+func (p *Partition) skipExpired(r run) {
+	r.recordState = recordState{state: sharestate.Archived, count: r.count}
+	if p.Config.HasDeadLetterQueue && p.Config.Queue.DeadLetterExpired {
+		r.state, r.expired = sharestate.Archiving, true
+	}
+	p.markChanged(&r.recordState)
+	p.totals.Expired += int64(r.len())
+	p.put(r)
+	p.advanceStart()
+}
+
+// put stores the new state of records that nextDeliverable has returned, and reduces the room for further records.
+func (p *Partition) put(r run) {
+	if !r.state.IsComplete() {
+		p.locked += r.len()
+		p.unfinished += int(max(0, r.end-p.end))
+	}
+	p.isolate(r.first, r.end)[0] = r
 }
 
 // redeliveryLimit returns the maximum number of records in the next delivery, for records that have used half of their

@@ -18,6 +18,8 @@
 //   - At most one member holds a record.
 //   - A complete record is never acquired, and all records below the start offset are complete.
 //   - A record is not redelivered or sent to the dead-letter queue until the outcome of its last delivery is saved.
+//   - A record is not redelivered before its back-off has ended. Until then it is available but has a deadline, and
+//     later records flow past it (backoff.go, ADR 27).
 //
 // Acquisitions are not saved, so the next leader redelivers acquired records with the same delivery count.
 //

@@ -10,12 +10,14 @@ import (
 	"moldau.dev/moldau/broker/internal/share/sharestate"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // offsetModel is the expected state of one offset.
 type offsetModel struct {
 	// gone indicates that the log has no deliverable record at this offset.
 	gone     bool
+	expired  bool
 	holder   string
 	deadline time.Time
 	// now is the record's delivery state on the current partition leader. stored is the state that a new leader would
@@ -29,6 +31,10 @@ type outcome struct {
 	finished   bool
 	// needsDLQ indicates that the record must be written to the dead-letter queue.
 	needsDLQ bool
+	// skipped indicates that the record was finished by its expiry.
+	skipped bool
+	// The record's back-off ends between earliest and latest.
+	earliest, latest time.Time
 }
 
 // simulation runs a share partition side by side with a simple per-offset model.
@@ -47,17 +53,26 @@ type simulation struct {
 
 // The test checks that no record is acquired by two members at once, is skipped, or has a wrong delivery count. It also
 // checks that no record is redelivered after its acknowledgement was saved. Once faults stop, every record must be
-// acknowledged or archived.
+// acknowledged or archived. Two thirds of the seeds have expiring records, and half of the seeds have a back-off.
 func TestRandomOperationsMatchModel(t *testing.T) {
 	for seed := range testtier.Pick[uint64](100, 300) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 0))
 			sim := simulation{t: t, Rand: rng, fixture: newFixture(randomConfig(rng))}
+			if seed%2 == 1 {
+				sim.Config.Queue = config.GroupQueue{
+					Backoff: 3 * time.Second, BackoffMultiplier: 2, MaxBackoff: 20 * time.Second, BackoffJitter: 0.5,
+				}
+			}
+			sim.Config.Queue.DeadLetterExpired = seed%3 == 1
 			steps := []func(){
 				sim.produce, sim.fetch, sim.fetch, sim.acknowledge, sim.acknowledge, sim.write, sim.write, sim.write,
 				sim.writeToDLQ, sim.wait, sim.injectFault,
 			}
 			for range 500 {
+				if seed%3 > 0 && rng.IntN(20) == 0 {
+					sim.expireBatch()
+				}
 				steps[rng.IntN(len(steps))]()
 				sim.check()
 			}
@@ -77,6 +92,7 @@ func TestRandomOperationsMatchModel(t *testing.T) {
 func randomConfig(rng *rand.Rand) Config {
 	return Config{
 		time.Duration(1+rng.IntN(30)) * time.Second, int16(2 + rng.IntN(6)), 5 + rng.IntN(60), true, rng.IntN(2) == 0,
+		config.GroupQueue{},
 	}
 }
 
@@ -89,7 +105,38 @@ func (sim *simulation) produce() {
 	sim.log = append(sim.log, b)
 }
 
+func (sim *simulation) expireBatch() {
+	if len(sim.log) == 0 {
+		return
+	}
+	b := &sim.log[max(0, len(sim.log)-1-sim.IntN(10))]
+	b.Expired = true
+	for at := b.First; at < b.End; at++ {
+		sim.offsets[at].expired = true
+	}
+}
+
+// noteSkipped finishes the expired records that a fetch has passed, and checks that each is counted once.
+func (sim *simulation) noteSkipped() {
+	var total int64
+	for i := range sim.offsets {
+		o, at := &sim.offsets[i], kafka.Offset(i)
+		if o.expired && !o.gone && !o.now.finished && o.holder == "" && at < sim.end &&
+			(at < sim.start || sim.runs[sim.find(at)].state != sharestate.Available) {
+			o.now.finished, o.now.skipped = true, true
+			o.now.needsDLQ = sim.Config.HasDeadLetterQueue && sim.Config.Queue.DeadLetterExpired
+		}
+		if o.now.skipped {
+			total++
+		}
+	}
+	if sim.totals.Expired != total {
+		sim.t.Fatalf("%d records are counted as expired, want %d", sim.totals.Expired, total)
+	}
+}
+
 func (sim *simulation) fetch() {
+	defer sim.noteSkipped()
 	sim.Trim(sim.logStart)
 	d := AcquireRequest{sim.member(), 1 + sim.IntN(20), sim.IntN(2) == 0, sim.IntN(10)}
 	n := 0
@@ -98,15 +145,22 @@ func (sim *simulation) fetch() {
 		for at := b.FirstOffset; at <= b.LastOffset; at++ {
 			o := &sim.offsets[at]
 			if o.gone || o.holder != "" || o.now.finished || o.now != o.stored ||
-				b.DeliveryCount != o.now.deliveries+1 {
+				b.DeliveryCount != o.now.deliveries+1 || o.expired || sim.now.Before(o.now.earliest) {
 				sim.t.Fatalf("%v was delivered, but offset %d has state %+v", b, at, *o)
 			}
-			if at >= end && int(at-sim.start) >= sim.Config.MaxRecordLocks+7 {
+			if !sim.Config.HasBackoff() && at >= end && int(at-sim.start) >= sim.Config.MaxRecordLocks+7 {
 				sim.t.Fatalf("%v is beyond the window from %d", b, sim.start)
 			}
 			o.holder = d.Member
 			o.deadline = sim.now.Add(sim.Config.LockDuration)
 			n = n + 1
+		}
+	}
+	if s := sim.Summary(); sim.Config.HasBackoff() {
+		_, free := sim.NextFetchOffset()
+		limit := sim.Config.MaxRecordLocks
+		if free != (s.Acquired+s.Archiving < limit) || n > 0 && s.Acquired > limit+7 {
+			sim.t.Fatalf("free is %t with a limit of %d locks: %+v", free, limit, s)
 		}
 	}
 	if n > d.MaxRecords+7 || d.RecordLimit && n > d.MaxRecords {
@@ -147,6 +201,9 @@ func (sim *simulation) settle(o *offsetModel, kind int8) {
 	o.now.deliveries++
 	o.now.finished = kind != Release || o.now.deliveries >= sim.Config.DeliveryCountLimit
 	o.now.needsDLQ = o.now.finished && (kind == Reject || kind == Release) && sim.Config.HasDeadLetterQueue
+	q := sim.Config.Queue
+	delay := q.Backoff << (o.now.deliveries - 1)
+	o.now.earliest, o.now.latest = sim.now.Add(min(delay, q.MaxBackoff)), sim.now.Add(min(delay*3/2, q.MaxBackoff))
 }
 
 func (sim *simulation) released(n int, due func(*offsetModel) bool) {
@@ -164,6 +221,12 @@ func (sim *simulation) released(n int, due func(*offsetModel) bool) {
 func (sim *simulation) wait() {
 	sim.now = sim.now.Add(time.Duration(sim.IntN(4)) * time.Second)
 	sim.released(sim.Expire(sim.now), func(o *offsetModel) bool { return !o.deadline.After(sim.now) })
+	sim.EndBackoffs(sim.now)
+	for _, r := range sim.runs {
+		if o := sim.offsets[r.first]; r.isRetrying() && !sim.now.Before(o.now.latest) {
+			sim.t.Fatalf("the back-off of offset %d has not ended: %+v", r.first, o)
+		}
+	}
 }
 
 func (sim *simulation) write() {
@@ -194,7 +257,7 @@ func (sim *simulation) writeToDLQ() {
 	for _, d := range dead {
 		for at := d.FirstOffset; at <= d.LastOffset; at++ {
 			sim.offsets[at].inDLQ = true
-			if !sim.offsets[at].stored.needsDLQ {
+			if o := sim.offsets[at].stored; !o.needsDLQ || o.skipped != d.Expired || d.Expired && d.Rejected {
 				sim.t.Fatalf("offset %d was sent to the dead-letter queue, but has state %+v", at, sim.offsets[at])
 			}
 		}
@@ -209,9 +272,9 @@ func (sim *simulation) injectFault() {
 	switch kind := sim.IntN(10); {
 	case kind < 3:
 		member := sim.member()
-		sim.released(sim.ReleaseAll(member), func(o *offsetModel) bool { return o.holder == member })
+		sim.released(sim.ReleaseAll(sim.now, member, false), func(o *offsetModel) bool { return o.holder == member })
 	case kind < 5:
-		sim.Partition = New(sim.Config, sim.stored)
+		sim.Partition = New(sim.now, sim.Config, sim.stored)
 		sim.commit = nil
 		sim.respond = nil
 		for i := range sim.offsets {
@@ -225,7 +288,9 @@ func (sim *simulation) injectFault() {
 		sim.logStart = max(sim.logStart, kafka.Offset(sim.IntN(len(sim.offsets)+1)))
 		lost.End = sim.logStart
 	case kind == 8:
+		queue := sim.Config.Queue
 		sim.Config = randomConfig(sim.Rand)
+		sim.Config.Queue = queue
 	case kind == 9 && len(sim.written) > 0:
 		sim.store(sim.written[sim.IntN(len(sim.written))])
 	}

@@ -8,6 +8,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/share/sharestate"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // Config holds the group settings that apply to a share partition.
@@ -17,6 +18,7 @@ type Config struct {
 	MaxRecordLocks     int           // share.partition.max.record.locks
 	RenewEnabled       bool          // share.renew.acknowledge.enable
 	HasDeadLetterQueue bool          // errors.deadletterqueue.topic.name
+	Queue              config.GroupQueue
 }
 
 // Version counts the changes to a share partition's state that must be written to the share coordinator.
@@ -33,6 +35,9 @@ type Partition struct {
 	runs, spare    []run
 	version, saved Version
 	skips          Skips
+	totals         sharestate.Totals
+	// unfinished counts the records in runs that are not complete. locked counts those that are acquired or archiving.
+	unfinished, locked int
 }
 
 // Skips counts the records that were archived although no member has accepted or rejected them.
@@ -58,14 +63,15 @@ type run struct {
 type recordState struct {
 	state sharestate.DeliveryState
 	count int16
-	// rejected indicates that the records are being archived because a member rejected them.
-	rejected bool
+	// rejected and expired tell why the records are being archived.
+	rejected, expired bool
 	// deliverySize is the number of records that were acquired together with these records in their last delivery.
 	deliverySize int
 	// changed is the version of the share partition's state in which these records last changed. It is 0 if that change
 	// is already saved in the share coordinator.
 	changed Version
-	// For acquired records, holder is the member that holds the lock, and deadline is when the lock expires.
+	// For acquired records, holder is the member that holds the lock, and deadline is when the lock expires. For
+	// available records, deadline is the end of their back-off, or zero.
 	holder   string
 	deadline time.Time
 }
@@ -73,22 +79,33 @@ type recordState struct {
 func (r *run) len() int { return int(r.end - r.first) }
 
 func (r *run) batch() sharestate.Batch {
-	return sharestate.Batch{FirstOffset: r.first, LastOffset: r.end - 1, DeliveryState: r.state, DeliveryCount: r.count}
+	b := sharestate.Batch{
+		FirstOffset: r.first, LastOffset: r.end - 1, DeliveryState: r.state, DeliveryCount: r.count, Expired: r.expired,
+	}
+	if r.isRetrying() {
+		b.RetryAtMs = r.deadline.Add(time.Millisecond - 1).UnixMilli()
+	}
+	return b
 }
 
-func (f *recordState) isDeliverable() bool { return f.state == sharestate.Available && f.changed == 0 }
+func (f *recordState) isDeliverable() bool {
+	return f.state == sharestate.Available && f.changed == 0 && f.deadline.IsZero()
+}
 
 // New returns a Partition restored from the share coordinator's state, which must have a start offset.
-func New(config Config, stored sharestate.State) *Partition {
-	p := &Partition{Config: config, start: stored.StartOffset, end: stored.StartOffset}
+func New(now time.Time, c Config, stored sharestate.State) *Partition {
+	p := &Partition{Config: c, start: stored.StartOffset, end: stored.StartOffset, totals: stored.Totals}
 	for _, b := range sharestate.Combine(stored.StartOffset, stored.StateBatches) {
 		f := recordState{
 			count:        b.DeliveryCount,
 			deliverySize: int(b.Len()),
-			rejected:     b.DeliveryCount < config.DeliveryCountLimit,
+			rejected:     b.DeliveryCount < c.DeliveryCountLimit && !b.Expired,
+			expired:      b.Expired,
 		}
 		if b.DeliveryState.IsComplete() || b.DeliveryState == sharestate.Archiving {
 			f.state = b.DeliveryState
+		} else {
+			p.resumeBackoff(now, &f, b.RetryAtMs)
 		}
 		p.extend(b.FirstOffset, recordState{})
 		p.extend(b.LastOffset+1, f)
@@ -109,7 +126,7 @@ func (p *Partition) IsSaved(v Version) bool { return v <= p.saved }
 // Differs from Kafka: a share partition's start offset is written with the acknowledgement that advances it. Kafka
 // writes it with the next acknowledgement.
 func (p *Partition) Unsaved() sharestate.State {
-	s, complete := sharestate.State{StartOffset: p.start}, 0
+	s, complete := sharestate.State{StartOffset: p.start, Totals: p.totals}, 0
 	for i := range p.runs {
 		r := &p.runs[i]
 		if r.changed != 0 {
@@ -138,7 +155,7 @@ func (p *Partition) MarkSaved(v Version) {
 // DeadLetters is a range of offsets whose records must be written to the dead-letter queue.
 type DeadLetters struct {
 	sharestate.Batch
-	// Rejected is true if a member rejected the records, and false if they reached the delivery count limit.
+	// Rejected is true if a member rejected the records. Otherwise they have expired or reached the delivery limit.
 	Rejected bool
 }
 
@@ -156,7 +173,7 @@ func (p *Partition) Archiving() (all []DeadLetters) {
 // Partition.Archiving.
 func (p *Partition) Archive(all []DeadLetters) {
 	for _, d := range all {
-		p.archive(d.FirstOffset, d.LastOffset+1, sharestate.Archiving)
+		p.totals.DeadLetters += p.archive(d.FirstOffset, d.LastOffset+1, sharestate.Archiving)
 	}
 	p.compact()
 }
@@ -173,6 +190,11 @@ func (p *Partition) Trim(logStartOffset kafka.Offset) {
 type Summary struct {
 	StartOffset, EndOffset        kafka.Offset
 	Acquired, Archiving, Complete int
+	// Retrying is the number of records that wait for the end of a back-off.
+	Retrying int
+	// AtRetryLimit is set if these records keep new ones from being delivered. See MaxUnfinished.
+	AtRetryLimit bool
+	Totals       sharestate.Totals
 	// Runs is the number of offset ranges that hold the in-flight records. All records in a range have the same
 	// delivery state.
 	Runs int
@@ -180,13 +202,13 @@ type Summary struct {
 	// delivery count.
 	Holder     string
 	Deliveries int16
-	// NextExpiry is the earliest lock expiry time, or zero if no record is acquired.
+	// NextExpiry is the earliest time at which a lock or a back-off ends, or zero if there is none.
 	NextExpiry time.Time
 }
 
 // Summary returns the partition's statistics. It scans all in-flight offset ranges.
 func (p *Partition) Summary() Summary {
-	s := Summary{StartOffset: p.start, EndOffset: p.end, Runs: len(p.runs)}
+	s := Summary{StartOffset: p.start, EndOffset: p.end, Runs: len(p.runs), Totals: p.totals}
 	for i := range p.runs {
 		r := &p.runs[i]
 		if i == 0 {
@@ -199,11 +221,15 @@ func (p *Partition) Summary() Summary {
 			s.Archiving += r.len()
 		case r.state == sharestate.Acquired:
 			s.Acquired += r.len()
-			if s.NextExpiry.IsZero() || r.deadline.Before(s.NextExpiry) {
-				s.NextExpiry = r.deadline
-			}
+		case r.isRetrying():
+			s.Retrying += r.len()
+		}
+		if !r.deadline.IsZero() && (s.NextExpiry.IsZero() || r.deadline.Before(s.NextExpiry)) {
+			s.NextExpiry = r.deadline
 		}
 	}
+	_, room := p.room()
+	s.AtRetryLimit = s.Retrying > 0 && room <= 0
 	return s
 }
 
@@ -254,19 +280,55 @@ func (p *Partition) find(offset kafka.Offset) int {
 	return sort.Search(len(p.runs), func(i int) bool { return p.runs[i].end > offset })
 }
 
-// compact advances the start offset past acknowledged and archived records, and merges adjacent offset ranges with the
-// same state.
-func (p *Partition) compact() {
-	kept := p.runs[:0]
-	for _, r := range p.runs {
-		switch n := len(kept); {
-		case n == 0 && r.state.IsComplete():
-			p.start = r.end
-		case n > 0 && kept[n-1].recordState == r.recordState:
-			kept[n-1].end = r.end
-		default:
-			kept = append(kept, r)
-		}
+func (p *Partition) markChanged(f *recordState) {
+	p.version++
+	f.changed = p.version
+}
+
+// advanceStart is the part of compact that advances the start offset. Its cost does not depend on the other runs.
+func (p *Partition) advanceStart() {
+	for len(p.runs) > 0 && p.runs[0].state.IsComplete() {
+		p.start, p.runs = p.runs[0].end, p.runs[1:]
 	}
-	p.runs = kept
+}
+
+// compact advances the start offset past acknowledged and archived records, merges adjacent offset ranges with the same
+// state, and counts the unfinished records.
+func (p *Partition) compact() {
+	n := 0
+	p.unfinished, p.locked = 0, 0
+	for i := range p.runs {
+		r := &p.runs[i]
+		switch {
+		case r.state == sharestate.Available:
+			p.unfinished += r.len()
+		case !r.state.IsComplete():
+			p.unfinished += r.len()
+			p.locked += r.len()
+		case n == 0:
+			p.start = r.end
+			continue
+		case p.Config.HasBackoff() && r.count != sharestate.MergedCount:
+			r.recordState = recordState{state: sharestate.Archived, count: sharestate.MergedCount}
+			p.markChanged(&r.recordState)
+		}
+		if n > 0 && p.runs[n-1].merge(r) {
+			continue
+		}
+		if n != i {
+			p.runs[n] = *r
+		}
+		n++
+	}
+	p.runs = p.runs[:n]
+}
+
+// merge extends r by the run that follows it, and reports whether their states allow that.
+func (r *run) merge(next *run) bool {
+	if r.state != next.state || r.count != next.count ||
+		r.count != sharestate.MergedCount && r.recordState != next.recordState {
+		return false
+	}
+	r.end, r.changed = next.end, max(r.changed, next.changed)
+	return true
 }

@@ -12,6 +12,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/share/sharestate"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
@@ -24,7 +25,7 @@ type fixture struct {
 }
 
 func newFixture(c Config) *fixture {
-	return &fixture{Partition: New(c, sharestate.State{}), now: time.Unix(1, 0)}
+	return &fixture{Partition: New(time.Unix(1, 0), c, sharestate.State{}), now: time.Unix(1, 0)}
 }
 
 func (f *fixture) unread() iter.Seq[LogBatch] {
@@ -34,6 +35,7 @@ func (f *fixture) unread() iter.Seq[LogBatch] {
 
 func (f *fixture) store(update sharestate.State) {
 	f.stored.StartOffset = max(f.stored.StartOffset, update.StartOffset)
+	f.stored.Totals.Expired = max(f.stored.Totals.Expired, update.Totals.Expired)
 	f.stored.StateBatches = sharestate.Combine(f.stored.StartOffset,
 		slices.Concat(f.stored.StateBatches, update.StateBatches))
 }
@@ -47,7 +49,9 @@ func TestSharePartitionScriptsProduceExpectedOutput(t *testing.T) {
 				d.ScanArgs(t, name, value)
 			}
 		}
-		f := newFixture(Config{30 * time.Second, int16(limit), locks, !d.HasArg("no-renew"), d.HasArg("queue")})
+		f := newFixture(Config{
+			30 * time.Second, int16(limit), locks, !d.HasArg("no-renew"), d.HasArg("queue"), config.GroupQueue{},
+		})
 		var out strings.Builder
 		for line := range strings.Lines(d.Input) {
 			if words := strings.Fields(line); words[0] == "log" {
@@ -101,7 +105,7 @@ func (f *fixture) do(words []string) any {
 		f.now = f.now.Add(time.Duration(n) * time.Second)
 		return fmt.Sprint(f.Expire(f.now), " expired")
 	case "leave":
-		return fmt.Sprint(f.ReleaseAll(words[1]), " released")
+		return fmt.Sprint(f.ReleaseAll(f.now, words[1], false), " released")
 	case "write-dlq":
 		dead := f.Archiving()
 		f.Archive(dead)
@@ -109,7 +113,7 @@ func (f *fixture) do(words []string) any {
 	case "trim":
 		f.Trim(kafka.Offset(n))
 	case "failover":
-		f.Partition = New(f.Config, f.stored)
+		f.Partition = New(f.now, f.Config, f.stored)
 	default:
 		panic(words[0])
 	}
@@ -117,8 +121,8 @@ func (f *fixture) do(words []string) any {
 }
 
 func BenchmarkAcquireAndAccept(b *testing.B) {
-	p := New(Config{LockDuration: time.Second, DeliveryCountLimit: 5, MaxRecordLocks: 2000}, sharestate.State{})
 	now := time.Now()
+	p := New(now, Config{LockDuration: time.Second, DeliveryCountLimit: 5, MaxRecordLocks: 2000}, sharestate.State{})
 	for b.Loop() {
 		got := p.Acquire(now, AcquireRequest{"a", 500, false, 500}, func(yield func(LogBatch) bool) {
 			for at := p.end; yield(LogBatch{First: at, End: at + 100}); {

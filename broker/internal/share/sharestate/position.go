@@ -1,6 +1,10 @@
 package sharestate
 
-import "moldau.dev/moldau/internal/kafka"
+import (
+	"time"
+
+	"moldau.dev/moldau/internal/kafka"
+)
 
 // Position is the progress of a share group in one partition.
 type Position struct {
@@ -10,10 +14,13 @@ type Position struct {
 	// archived offsets after it.
 	First    kafka.Offset
 	Complete int64
+	// Retrying is the number of records that wait for the end of a back-off.
+	Retrying int64
+	Totals   Totals
 }
 
 // Positions returns the consumption progress of every share partition that has a start offset, in unspecified order.
-func (s *Shard) Positions() (all []Position) {
+func (s *Shard) Positions(now time.Time) (all []Position) {
 	for key, state := range s.states {
 		topic := s.image.TopicByID(key.TopicID)
 		if topic == nil || state.StartOffset < 0 {
@@ -23,6 +30,8 @@ func (s *Shard) Positions() (all []Position) {
 			Group:          key.Group,
 			TopicPartition: kafka.TopicPartition{Topic: topic.Name, Partition: key.Partition},
 			First:          state.StartOffset,
+			Retrying:       state.Retrying(now),
+			Totals:         state.Totals,
 		}
 		for _, b := range state.StateBatches {
 			switch {

@@ -7,6 +7,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/base/flex"
 	"moldau.dev/moldau/broker/internal/coordinator"
+	"moldau.dev/moldau/internal/kafka/extension"
 )
 
 // RecordType is the type of a __share_group_state record, which is stored at the start of its key.
@@ -24,6 +25,9 @@ const (
 //	value: version int16 = 0, flexible | snapshot epoch int32 | [state epoch int32] | leader epoch int32 |
 //	       start offset int64 | [created int64 | written int64] |
 //	       batches: first int64, last int64, state int8, count int16 | tag 0: delivery complete count int32
+//
+// Differs from Kafka: a record of __share_group_state can have tagged fields with the end of a back-off, the reason for
+// a dead letter, and counts of expired records and dead letters. Kafka ignores them.
 type Record struct {
 	Type  RecordType
 	Key   Key
@@ -96,12 +100,20 @@ func (v *Value) code(c *flex.Codec, t RecordType) {
 		c.Int64(&v.CreateMs)
 		c.Int64(&v.WriteMs)
 	}
-	flex.Array(c, &v.StateBatches, batchSize, func(b *Batch) {
+	codeBatches(c, &v.StateBatches)
+	c.Tags(flex.Tagged(0, v.DeliveryCompleteCount != -1, func() { c.Int32(&v.DeliveryCompleteCount) }),
+		flex.Tagged(extension.ShareStateTag, v.Totals != Totals{}, func() { v.Totals.code(c) }))
+}
+
+func codeBatches(c *flex.Codec, batches *[]Batch) {
+	flex.Array(c, batches, batchSize, func(b *Batch) {
 		c.Int64((*int64)(&b.FirstOffset))
 		c.Int64((*int64)(&b.LastOffset))
 		c.Int8((*int8)(&b.DeliveryState))
 		c.Int16(&b.DeliveryCount)
-		c.Tags()
+		c.Tags(flex.Tagged(extension.ShareStateTag, b.RetryAtMs != 0 || b.Expired, func() {
+			c.Int64(&b.RetryAtMs)
+			c.Bool(&b.Expired)
+		}))
 	})
-	c.Tags(flex.Tagged(0, v.DeliveryCompleteCount != -1, func() { c.Int32(&v.DeliveryCompleteCount) }))
 }

@@ -87,6 +87,8 @@ func (s State) withUpdate(update State) State {
 	s.LeaderEpoch = max(s.LeaderEpoch, update.LeaderEpoch)
 	s.StartOffset = max(s.StartOffset, update.StartOffset)
 	s.DeliveryCompleteCount = update.DeliveryCompleteCount
+	s.Totals.Expired = max(s.Totals.Expired, update.Totals.Expired)
+	s.Totals.DeadLetters = max(s.Totals.DeadLetters, update.Totals.DeadLetters)
 	s.StateBatches = overlay(s.StartOffset, s.StateBatches, Combine(s.StartOffset, update.StateBatches))
 	return s
 }
@@ -190,6 +192,9 @@ func initialize(now time.Time, req Request, old *storedState) []Record {
 	}
 	if req.StartOffset < 0 {
 		v.DeliveryCompleteCount = -1
+	} else if req.HasExtension() { // The state is being restored or rewound.
+		v.Totals, v.StateBatches = req.Totals, req.StateBatches
+		v.State = v.Below(v.End())
 	}
 	if old != nil {
 		if old.StateEpoch == req.StateEpoch &&

@@ -218,7 +218,7 @@ func TestRandomWritesMatchModel(t *testing.T) {
 				var want []Batch
 				for at := m.start; int(at) < len(m.states); at++ {
 					if f := m.states[at]; f != nil {
-						want = Append(want, Batch{at, at, f.DeliveryState, f.DeliveryCount})
+						want = Append(want, Batch{at, at, f.DeliveryState, f.DeliveryCount, f.Expired, f.RetryAtMs})
 					}
 				}
 				if got := next.states[key]; got.StartOffset != m.start || !slices.Equal(got.StateBatches, want) {

@@ -47,6 +47,10 @@ type Batch struct {
 	FirstOffset, LastOffset kafka.Offset
 	DeliveryState           DeliveryState
 	DeliveryCount           int16
+	// Expired is set if the records are Archiving because they have expired.
+	Expired bool
+	// RetryAtMs is the Unix time in milliseconds at which the back-off of Available records ends, or 0.
+	RetryAtMs int64
 }
 
 // Len returns the number of offsets in the batch.
@@ -70,6 +74,7 @@ type State struct {
 	// StateBatches holds the delivery states of offset ranges. It omits offsets for which no state was ever written. It
 	// must not be modified in place.
 	StateBatches []Batch
+	Totals       Totals
 }
 
 // End returns one more than the last offset in the state batches, or StartOffset if that is higher.
@@ -133,6 +138,9 @@ func overlay(start kafka.Offset, a, b []Batch) (all []Batch) {
 		if len(a) == 0 {
 			return all
 		}
+		if all == nil {
+			all = make([]Batch, 0, len(a)+len(b))
+		}
 		next := a[0]
 		next.FirstOffset = max(next.FirstOffset, done+1)
 		switch {
@@ -155,7 +163,19 @@ func Append(batches []Batch, b Batch) []Batch {
 	return append(batches, b)
 }
 
-// compareProgress orders batches by delivery count and then by delivery state.
+// compareProgress orders batches by delivery count and then by delivery state. Among otherwise equal batches, the one
+// whose back-off ends first is the more advanced.
 func compareProgress(a, b Batch) int {
-	return cmp.Or(cmp.Compare(a.DeliveryCount, b.DeliveryCount), cmp.Compare(a.DeliveryState, b.DeliveryState))
+	switch {
+	case a.DeliveryCount != b.DeliveryCount:
+		return cmp.Compare(a.DeliveryCount, b.DeliveryCount)
+	case a.DeliveryState != b.DeliveryState:
+		return cmp.Compare(a.DeliveryState, b.DeliveryState)
+	case a.Expired == b.Expired:
+		return cmp.Compare(b.RetryAtMs, a.RetryAtMs)
+	case a.Expired:
+		return 1
+	default:
+		return -1
+	}
 }

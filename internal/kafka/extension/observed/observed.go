@@ -176,6 +176,15 @@ type Queue struct {
 	Retrying int64 `json:"retrying"`
 	// ExpiredRecords counts the records that the group has skipped because of their age or their expires-at header.
 	ExpiredRecords int64 `json:"expiredRecords"`
+	// DeadLetters counts the records that the group has passed to its dead-letter queue. Like ExpiredRecords, it starts
+	// at 0 when the group's offsets are reset.
+	DeadLetters int64 `json:"deadLetters"`
+	// HasBackoff is set if the group has a back-off. MaxInFlight then limits only the acquired records.
+	HasBackoff bool `json:"hasBackoff,omitempty"`
+	// AtRetryLimit is set if so many records wait for a retry that the partition delivers no new ones.
+	AtRetryLimit bool `json:"atRetryLimit,omitempty"`
+	// Idle is set if no member fetches from the partition. All following fields are then zero.
+	Idle bool `json:"idle,omitempty"`
 	// AcquiredBy is the ID of the member that has acquired the record at StartOffset, if any. Deliveries is that
 	// record's delivery count.
 	AcquiredBy string `json:"acquiredBy"`
