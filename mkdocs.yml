@@ -223,6 +223,7 @@ nav:
           - internals/adr/0024-mirrors.md
           - internals/adr/0025-diskless-topics.md
           - internals/adr/0026-delay-topics.md
+          - internals/adr/0027-share-backoff-and-expiry.md
       - File formats:
           - internals/formats/README.md
           - internals/formats/log.md

@@ -2,12 +2,14 @@ package broker
 
 import (
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka/extension/observed"
+	"moldau.dev/moldau/internal/objstore/memstore"
 )
 
 func TestShareGroupLagMetricReflectsAcknowledgements(t *testing.T) {
@@ -84,4 +86,53 @@ func TestRecordsThatAShareGroupSkipsAreCounted(t *testing.T) {
 			t.Errorf("the time of the last skip for the reason %s is %v", reason, at)
 		}
 	}
+}
+
+func TestRestoreKeepsBackoffAndProgressOfShareGroup(t *testing.T) {
+	t.Parallel()
+	store := memstore.New()
+	old := startBackupNode(t, store)
+	must.Get(old.client().Request(t.Context(), &kmsg.IncrementalAlterConfigsRequest{
+		Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+			ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "workers",
+			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
+				{Name: "moldau.share.retry.backoff.ms", Value: new("900000")},
+				{Name: "moldau.share.record.max.age.ms", Value: new("3600000")},
+			},
+		}},
+	}))
+	old.createTopic("jobs", 1, map[string]*string{"remote.storage.enable": new("true")})
+	produce := func(n int, age time.Duration) {
+		client := old.client()
+		for range n {
+			r := &kgo.Record{Topic: "jobs", Timestamp: time.Now().Add(-age)}
+			must.OK(t, client.ProduceSync(t.Context(), r).FirstErr())
+		}
+	}
+	produce(2, 2*time.Hour)
+	produce(5, 0)
+	must.Eventually(t, "the share group is created", func() bool {
+		errs, err := old.admin().AlterShareGroupOffsets(t.Context(), "workers", offsetsOf("jobs", 0))
+		return err == nil && errs["jobs"][0] == nil
+	})
+	member := old.client(kgo.ShareGroup("workers"), kgo.ConsumeTopics("jobs"))
+	records := member.PollFetches(t.Context()).Records()
+	member.MarkAcks(kgo.AckRelease, records[0])
+	member.MarkAcks(kgo.AckAccept, records[1:]...)
+	must.OK(t, member.FlushAcks(t.Context()))
+	member.Close()
+	produce(3, 0)
+	createBackup(t, old.client())
+
+	n := startBackupNode(t, store, append([]string{"moldau.http.listener=localhost:0"}, drillSettings...)...)
+	labels := []string{"group", "workers", "topic", "jobs", "partition", "0"}
+	var s *scrape
+	must.Eventually(t, "the lag is shown", func() bool {
+		s = n.scrape()
+		return s.has("moldau_group_lag", labels...)
+	})
+	s.want(4, "moldau_group_lag", labels...)
+	s.want(3, "moldau_share_due_records", labels...)
+	s.want(1, "moldau_share_retrying_records", labels...)
+	s.want(2, "moldau_share_expired_records_total", labels...)
 }

@@ -662,6 +662,37 @@ groups:
             last day: read the broker's log to find the group
           description: >-
             No member has processed these records, and they are in no dead-letter queue.
+      - alert: MoldauShareGroupAtRetryLimit
+        expr: max by (group, topic) (max_over_time(moldau_share_retry_limit_reached[2m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          runbook: docs/operations/runbook.md#moldausharegroupatretrylimit
+          summary: >-
+            The share group {{ $labels.group }} has too many retries in {{ $labels.topic }}: read its members' logs
+          description: >-
+            10,000 records of a partition are unfinished, so the group receives no new records from it.
+      - alert: MoldauShareGroupRecordsExpire
+        expr: sum by (group, topic) (increase(moldau_share_expired_records_total[10m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          runbook: docs/operations/runbook.md#moldausharegrouprecordsexpire
+          summary: >-
+            The share group {{ $labels.group }} keeps skipping expired records of {{ $labels.topic }}: run moldau
+            share explain
+          description: >-
+            The records expire before a member processes them.
+      - alert: MoldauShareGroupDeadLetters
+        expr: sum by (group, topic) (increase(moldau_share_dead_letters_total[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          runbook: docs/operations/runbook.md#moldausharegroupdeadletters
+          summary: >-
+            The share group {{ $labels.group }} has new dead letters from {{ $labels.topic }}: read its dead-letter
+            topic
+          description: >-
+            The records were rejected, have reached the delivery limit, or have expired.
       # An application deletes its repartition records right after a commit, so a scrape can see a gap that is not real.
       - alert: MoldauGroupBehindRetention
         expr: max by (group, topic) (max_over_time(moldau_group_deleted_offsets{topic!~".*-repartition"}[1h])) > 1

@@ -27,6 +27,8 @@ type groupSpec struct {
 	heartbeat time.Duration
 	// name is the group ID, and coordinator the address of its coordinator. They are needed only in a cluster.
 	name, coordinator string
+	// configs holds further settings of the group.
+	configs []kmsg.AlterConfigsRequestResourceConfig
 }
 
 // groupSet is a set of running groups. The members implement only the group protocol, so that the load generator can

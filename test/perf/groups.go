@@ -150,6 +150,7 @@ func (t groupSpec) configure(ctx context.Context, b *broker, group string) error
 			},
 		}},
 	}
+	alter.Resources[0].Configs = append(alter.Resources[0].Configs, t.configs...)
 	altered, err := alter.RequestWith(ctx, cl)
 	if err != nil {
 		return err

@@ -21,6 +21,7 @@ const (
 	groupKeys         = "keys"
 	groupMembers      = "groups"
 	groupConsuming    = "consuming"
+	groupExpiry       = "share-expiry"
 	groupCluster      = "cluster"
 	groupReplicated   = "replicated"
 	groupFailover     = "failover"
@@ -341,6 +342,16 @@ var targetRows = append([]row{
 	{
 		groupConsuming, "share-100", "Share group, 100 B records: records accepted", "1/s",
 		target{speedup: 2},
+	},
+	{
+		groupExpiry, "share-expiry-1024",
+		"Share group, 1 KiB records: throughput with back-off and expiry enabled relative to without", "times",
+		target{atLeast: 0.9},
+	},
+	{
+		groupExpiry, "share-expiry-100",
+		"Share group, 100 B records: throughput with back-off and expiry enabled relative to without", "times",
+		target{atLeast: 0.9},
 	},
 	{
 		groupConsuming, "groups-idle", "1,000 idle groups of 5 members, half classic and half KIP-848: broker CPU",

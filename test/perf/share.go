@@ -28,7 +28,7 @@ func queueTopic(size int) string { return fmt.Sprint("queue-", size) }
 // recordsPerPartition returns the number of records per partition. By default, all partitions together hold 256 MB.
 func (s *suite) recordsPerPartition(size int) int64 { return int64(s.options.members * 64_000 / size) }
 
-func (s *suite) fillQueue(ctx context.Context, b *broker, size int) error {
+func (s *suite) fillQueue(ctx context.Context, b *broker, size int, headers ...kgo.RecordHeader) error {
 	if err := createTopic(ctx, b, queueTopic(size), shareConsumers); err != nil {
 		return err
 	}
@@ -45,7 +45,8 @@ func (s *suite) fillQueue(ctx context.Context, b *broker, size int) error {
 	value, first := make([]byte, size), kgo.AbortingFirstErrPromise(cl)
 	for left := s.recordsPerPartition(size); left > 0; left -= flushEvery {
 		for i := range min(left, flushEvery) * shareConsumers {
-			cl.Produce(ctx, &kgo.Record{Partition: int32(i % shareConsumers), Value: value}, first.Promise())
+			r := &kgo.Record{Partition: int32(i % shareConsumers), Value: value, Headers: headers}
+			cl.Produce(ctx, r, first.Promise())
 		}
 		if err := cl.Flush(ctx); err != nil {
 			return err
@@ -57,7 +58,7 @@ func (s *suite) fillQueue(ctx context.Context, b *broker, size int) error {
 // drainMeasure returns a function that measures the records per second that a share group fetches and accepts. It
 // repeats the measurement with new groups. The time excludes joining and the first fetch, which loads the share
 // partition.
-func (s *suite) drainMeasure(size int) measure {
+func (s *suite) drainMeasure(size int, configs ...kmsg.AlterConfigsRequestResourceConfig) measure {
 	return func(ctx context.Context, b *broker) (_ float64, err error) {
 		var records int64
 		var elapsed time.Duration
@@ -66,6 +67,7 @@ func (s *suite) drainMeasure(size int) measure {
 			topic:     queueTopic(size),
 			size:      shareConsumers,
 			heartbeat: fastHeartbeat,
+			configs:   configs,
 		}
 		for began := time.Now(); err == nil && time.Since(began) < s.options.duration/2; {
 			err = withStableGroups(ctx, b, []groupSpec{t}, func(ctx context.Context, g *groupSet) error {

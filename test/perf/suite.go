@@ -119,6 +119,7 @@ func (s *suite) run(ctx context.Context) error {
 		{groupBackground, s.measureBackground},
 		{groupMembers, s.measureGroupRestart},
 		{groupConsuming, s.measureGroups},
+		{groupExpiry, s.measureExpiry},
 		{groupRegistry, s.measureRegistry},
 		{groupCluster, s.measureOutages},
 		{groupReplicated, s.measureReplicated},

@@ -209,6 +209,9 @@ func clampOffsets(g group.Saved, limits map[partitionID]offsetRange) group.Saved
 		if nearest := min(max(o.Offset, limit.lowest), limit.highest); o.Offset >= 0 && o.Offset != nearest {
 			o.Offset, o.LeaderEpoch = nearest, kafka.NoLeaderEpoch
 		}
+		if o.ShareState != nil {
+			o.ShareState = new(o.ShareState.Below(limit.highest))
+		}
 		if isCovered {
 			clamped.Offsets = append(clamped.Offsets, o)
 		}

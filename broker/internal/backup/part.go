@@ -1,10 +1,13 @@
 package backup
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 
 	"moldau.dev/moldau/broker/internal/base/flex"
 	"moldau.dev/moldau/broker/internal/group"
+	"moldau.dev/moldau/broker/internal/share/sharestate"
 	"moldau.dev/moldau/broker/internal/tiering"
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
 	"moldau.dev/moldau/broker/internal/txn/txnstate"
@@ -114,7 +117,16 @@ func codeGroup(c *flex.Codec, g *group.Saved) {
 		c.Int32((*int32)(&o.LeaderEpoch))
 		c.String(&o.Metadata)
 	})
-	c.Tags()
+	hasStates := slices.ContainsFunc(g.Offsets, func(o group.SavedOffset) bool { return o.ShareState != nil })
+	c.Tags(flex.Tagged(0, hasStates, func() {
+		for i := range g.Offsets {
+			state := cmp.Or(g.Offsets[i].ShareState, &sharestate.State{})
+			state.CodeExtension(c)
+			if c.Decoding() && state.HasExtension() {
+				g.Offsets[i].ShareState = state
+			}
+		}
+	}))
 }
 
 func (r *copiedRecord) code(c *flex.Codec) {

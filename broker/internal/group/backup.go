@@ -7,10 +7,12 @@ import (
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/broker/internal/group/offset"
 	"moldau.dev/moldau/broker/internal/group/share"
+	"moldau.dev/moldau/broker/internal/share/sharestate"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -30,6 +32,9 @@ type SavedOffset struct {
 	// LeaderEpoch and Metadata are those of a committed offset. Share groups have neither.
 	LeaderEpoch kafka.LeaderEpoch
 	Metadata    string
+	// ShareState holds a share group's totals and the states of its records from Offset on. It is nil for a group whose
+	// state is like Kafka's. During a back-off, millions of those records can be complete.
+	ShareState *sharestate.State `json:"-"`
 }
 
 // SaveCommits returns the committed offsets of all groups that this broker coordinates. It fails unless all their
@@ -43,7 +48,7 @@ func (s *Service) SaveCommits(ctx context.Context) ([]Saved, error) {
 				// Skip the offsets of a deleted topic. Old brokers wrote offsets without a topic ID.
 				if topic != nil && (c.TopicID.IsZero() || c.TopicID == topic.ID) {
 					saved.Offsets = append(saved.Offsets,
-						SavedOffset{topic.ID, partition, c.Offset, c.LeaderEpoch, c.Metadata})
+						SavedOffset{topic.ID, partition, c.Offset, c.LeaderEpoch, c.Metadata, nil})
 				}
 			}
 		}
@@ -81,9 +86,11 @@ func (s *Service) SaveShareOffsets(ctx context.Context) (all []Saved, _ error) {
 				return nil, fmt.Errorf("read the offsets of the share group %q: %w",
 					g.id, kafka.ResponseError(summary.ErrorCode, summary.ErrorMessage))
 			case summary.StartOffset >= 0:
-				saved.Offsets = append(saved.Offsets, SavedOffset{
-					TopicID: p.TopicID, Partition: p.Index, Offset: kafka.Offset(summary.StartOffset),
-				})
+				o := SavedOffset{TopicID: p.TopicID, Partition: p.Index, Offset: kafka.Offset(summary.StartOffset)}
+				if state := (sharestate.State{}).WithTags(&summary.UnknownTags); state.HasExtension() {
+					o.ShareState = &state
+				}
+				saved.Offsets = append(saved.Offsets, o)
 			}
 		}
 		all = append(all, saved)
@@ -113,15 +120,7 @@ func collectGroups[T any](ctx context.Context, s *Service, describe func(*Shard,
 // so a repeated call is harmless. The retention period of the offsets starts again.
 func (s *Service) Restore(ctx context.Context, saved Saved) error {
 	if saved.IsShare {
-		offsets := map[common.Partition]int64{}
-		for _, o := range saved.Offsets {
-			offsets[common.Partition{TopicID: o.TopicID, Index: o.Partition}] = int64(o.Offset)
-		}
-		outcome, err := s.AlterShareOffsets(ctx, saved.Group, offsets)
-		if err != nil {
-			return err
-		}
-		return outcome.Err()
+		return s.restoreShareGroup(ctx, saved)
 	}
 	return s.runtime.Write(ctx, s.runtime.PartitionOf(saved.Group), func(shard *Shard, now now) (r result, _ error) {
 		for _, o := range saved.Offsets {
@@ -139,4 +138,26 @@ func (s *Service) Restore(ctx context.Context, saved Saved) error {
 		}
 		return r, nil
 	})
+}
+
+func (s *Service) restoreShareGroup(ctx context.Context, saved Saved) error {
+	offsets, tags := map[common.Partition]int64{}, map[common.Partition]kmsg.Tags{}
+	for _, o := range saved.Offsets {
+		offsets[o.partition()] = int64(o.Offset)
+		if o.ShareState != nil {
+			tags[o.partition()] = o.ShareState.Tags()
+		}
+	}
+	begin := func(g *share.Group, now now) (*share.Job, error) {
+		job, err := g.AlterOffsets(now, offsets)
+		if job != nil {
+			job.Tags = tags
+		}
+		return job, err
+	}
+	outcome, err := s.changeShareState(ctx, kmsg.AlterShareGroupOffsets, saved.Group, begin)
+	if err != nil {
+		return err
+	}
+	return outcome.Err()
 }

@@ -72,6 +72,7 @@ func (s *Service) initializeState(ctx context.Context, job *share.Job, outcome s
 				Partition:   index,
 				StateEpoch:  job.StateEpoch,
 				StartOffset: job.StartOffsets[common.Partition{TopicID: topicID, Index: index}],
+				UnknownTags: job.Tags[common.Partition{TopicID: topicID, Index: index}],
 			})
 		}
 		req.Topics = append(req.Topics, t)

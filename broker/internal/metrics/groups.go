@@ -100,6 +100,7 @@ func (x *Exporter) writeGroups(ctx context.Context, e *exposition, s *Sources) (
 		l.records = max(0, l.records-p.Complete)
 	}
 	writeLags(e, lags)
+	writeQueues(e, shared, lags[len(lags)-len(shared):])
 	return omitted, omittedPartitions
 }
 

@@ -4,6 +4,7 @@ import (
 	"strconv"
 
 	"moldau.dev/moldau/broker/internal/share"
+	"moldau.dev/moldau/broker/internal/share/sharestate"
 )
 
 // writeShares writes the share group metrics of this broker, with series for at most limit share partitions.
@@ -43,4 +44,30 @@ func writeShares(e *exposition, s *share.Service, limit int) {
 	each(inFlightMessages, func(p *share.PartitionInfo) int64 { return int64(p.EndOffset - p.StartOffset) })
 	each(inFlightBatches, func(p *share.PartitionInfo) int64 { return int64(p.Runs) })
 	each(acquisitionLockTimeouts, func(p *share.PartitionInfo) int64 { return p.Expired })
+	each(shareAcquired, func(p *share.PartitionInfo) int64 { return int64(p.Acquired) })
+	each(shareAtRetryLimit, func(p *share.PartitionInfo) int64 {
+		if p.AtRetryLimit {
+			return 1
+		}
+		return 0
+	})
+}
+
+// writeQueues writes the stored state of the share partitions that this broker coordinates. lags has an element for
+// each position.
+func writeQueues(e *exposition, positions []sharestate.Position, lags []lag) {
+	each := func(metric id, of func(i int) (int64, bool)) {
+		e.begin(metric)
+		for i, l := range lags {
+			if value, ok := of(i); ok {
+				e.sample(float64(value), l.Group, l.TopicPartition.Topic, l.partition)
+			}
+		}
+	}
+	each(shareDue, func(i int) (int64, bool) {
+		return max(0, lags[i].records-positions[i].Retrying), lags[i].hasRecords
+	})
+	each(shareRetrying, func(i int) (int64, bool) { return positions[i].Retrying, true })
+	each(shareExpired, func(i int) (int64, bool) { return positions[i].Totals.Expired, true })
+	each(shareDeadLetters, func(i int) (int64, bool) { return positions[i].Totals.DeadLetters, true })
 }

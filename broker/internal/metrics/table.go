@@ -267,6 +267,12 @@ const (
 	deadLettersDropped
 	shareSkipped
 	shareLastSkip
+	shareDue
+	shareRetrying
+	shareAcquired
+	shareAtRetryLimit
+	shareExpired
+	shareDeadLetters
 	inFlightMessages
 	inFlightBatches
 	acquisitionLockTimeouts
@@ -1163,6 +1169,44 @@ var metrics = [numMetrics]metric{
 		[]string{"reason"},
 		gauge,
 		"Time at which moldau_share_skipped_records_total last grew, or 0.",
+	},
+	shareDue: {
+		"moldau_share_due_records",
+		[]string{"group", "topic", "partition"},
+		gauge,
+		"Records that are ready for a share group or that its members hold: the lag without the records in a " +
+			"back-off. It is also reported for a group without members, so an autoscaler can use it.",
+	},
+	shareRetrying: {
+		"moldau_share_retrying_records",
+		[]string{"group", "topic", "partition"},
+		gauge,
+		"Records that wait for the end of a back-off.",
+	},
+	shareAcquired: {
+		"moldau_share_acquired_records",
+		[]string{"group", "topic", "partition"},
+		gauge,
+		"Records that members hold. The partition's leader reports it while the share partition is in use.",
+	},
+	shareAtRetryLimit: {
+		"moldau_share_retry_limit_reached",
+		[]string{"group", "topic", "partition"},
+		gauge,
+		"1 if so many records wait for a retry that the partition delivers no new ones, and otherwise 0.",
+	},
+	shareExpired: {
+		"moldau_share_expired_records_total",
+		[]string{"group", "topic", "partition"},
+		counter,
+		"Records that a share group has skipped because they had expired, since its offsets were last reset.",
+	},
+	shareDeadLetters: {
+		"moldau_share_dead_letters_total",
+		[]string{"group", "topic", "partition"},
+		counter,
+		"Records that a share group has passed to its dead-letter queue, since its offsets were last reset. It " +
+			"includes those in moldau_share_dead_letters_dropped_total.",
 	},
 	inFlightMessages: {
 		mbean: "kafka.server:type=SharePartitionMetrics,name=InFlightMessageCount,group=*,topic=*,partition=*",

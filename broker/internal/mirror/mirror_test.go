@@ -479,6 +479,37 @@ func TestPromotedTopicIsNotMirroredAgainInEitherDirection(t *testing.T) {
 	source.Produce("b", "still writable")
 }
 
+func TestShareGroupThatABackoffHoldsBackIsReported(t *testing.T) {
+	source, standby := startPair(t)
+	must.Get(source.Client().Request(t.Context(), &kmsg.IncrementalAlterConfigsRequest{
+		Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+			ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "q",
+			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
+				{Name: "moldau.share.retry.backoff.ms", Value: new("900000")},
+				{Name: "share.auto.offset.reset", Value: new("earliest")},
+			},
+		}},
+	}))
+	const total = 6000
+	source.Produce("a", slices.Repeat([]string{"job"}, total)...)
+	member := source.Client(kgo.ShareGroup("q"), kgo.ConsumeTopics("a"))
+	for n := 0; n < total; {
+		for _, r := range member.PollFetches(t.Context()).Records() {
+			if n++; r.Offset == 0 {
+				r.Ack(kgo.AckRelease)
+			} else {
+				r.Ack(kgo.AckAccept)
+			}
+		}
+		must.OK(t, member.FlushAcks(t.Context()))
+	}
+	member.Close()
+	standby.mirror(source)
+	must.Eventually(t, "the status warns of the redelivery", func() bool {
+		return strings.Contains(fmt.Sprint(standby.status()), "finished records of a again")
+	})
+}
+
 func TestShareGroupKeepsItsOffsetAndSettings(t *testing.T) {
 	source, standby := startPair(t)
 	source.Produce("a", "0", "1")

@@ -41,6 +41,8 @@ type sourceGroup struct {
 	// offsets is sorted. It is incomplete if err is set.
 	offsets []kadm.Offset
 	err     error
+	// completed holds a share group's result of advanceShareGroups.
+	completed map[string]int64
 }
 
 // readGroups returns the selected groups that have offsets or members, sorted by name.
@@ -53,10 +55,10 @@ func (s *syncer) readGroups(ctx context.Context) (groups []sourceGroup, _ error)
 	}
 	maps.DeleteFunc(listed, func(name string, _ *client.Group) bool { return name == "" || !s.selectsGroup(name) })
 	progress := client.FetchProgress(ctx, s.source.client, slices.Collect(maps.Values(listed))...)
-	s.source.advanceShareGroups(ctx, listed, progress)
+	completed := s.source.advanceShareGroups(ctx, listed, progress)
 	for _, name := range slices.Sorted(maps.Keys(listed)) {
 		p, ok := progress[name]
-		g := sourceGroup{Group: listed[name], err: p.Err}
+		g := sourceGroup{Group: listed[name], err: p.Err, completed: completed[name]}
 		if !ok {
 			g.err = kerr.CoordinatorNotAvailable
 		}
@@ -123,6 +125,7 @@ func (r *round) copyGroups(ctx context.Context) (copied int, isCurrent bool) {
 	failed := map[string]error{}
 	var changed []group.Saved
 	for _, g := range r.groups {
+		r.checkRedelivery(&g)
 		saved, isWhole := r.translateOffsets(&g)
 		isCurrent = isCurrent && isWhole
 		if g.err != nil {

@@ -21,9 +21,12 @@ import (
 // Apache Kafka reports the start offset from before a group's last acknowledgement, so the group would receive those
 // records again. The lag (KIP-1226) does include that acknowledgement. The lag is read again after the ends, because a
 // lag of zero says nothing about records that were written later.
+//
+// It returns the largest number of records that each group has completed beyond the start offset of a partition, by
+// group and topic.
 func (s *source) advanceShareGroups(
 	ctx context.Context, groups map[string]*client.Group, progress map[string]client.Progress,
-) {
+) (completed map[string]map[string]int64) {
 	var sharing []*client.Group
 	topics := map[string]bool{}
 	for name, g := range groups {
@@ -35,19 +38,44 @@ func (s *source) advanceShareGroups(
 		}
 	}
 	if len(topics) == 0 {
-		return
+		return nil
 	}
+	completed = map[string]map[string]int64{}
 	// A partition whose end is unknown keeps its start offset, which loses no record.
 	ends, _ := kadm.NewClient(s.client).ListEndOffsets(ctx, slices.Collect(maps.Keys(topics))...)
 	for name, p := range client.FetchProgress(ctx, s.client, sharing...) {
+		completed[name] = map[string]int64{}
 		p.Offsets.Each(func(o kadm.OffsetResponse) {
 			end, _ := ends.Lookup(o.Topic, o.Partition)
 			if lag, ok := p.Lag(o.Topic, o.Partition, end.Offset); ok && lag == 0 && end.Err == nil {
 				o.At = max(o.At, end.Offset)
 				p.Offsets[o.Topic][o.Partition] = o
+			} else if ok && end.Err == nil {
+				completed[name][o.Topic] = max(completed[name][o.Topic], end.Offset-o.At-lag)
 			}
 		})
 		progress[name] = p
+	}
+	return completed
+}
+
+// maxRedelivered is the number of completed records per partition that a share group may receive again after a
+// promotion without a warning. It is above Kafka's default maximum for share.partition.max.record.locks.
+const maxRedelivered = 5000
+
+// checkRedelivery reports a problem if a back-off keeps a share group's start offset far behind its progress, because
+// only the start offset is copied.
+func (r *round) checkRedelivery(g *sourceGroup) {
+	for _, topic := range slices.Sorted(maps.Keys(g.completed)) {
+		if g.completed[topic] > maxRedelivered && r.ends[kafka.TopicPartition{Topic: topic}] != nil {
+			r.problems = append(r.problems, problem{mirrortag.Problem{
+				Group: g.Group.Group,
+				Message: fmt.Sprintf("the share group %s would receive more than %d finished records of %s again, "+
+					"because an older record is unfinished", g.Group.Group, maxRedelivered, topic),
+				Hint: "before a promotion, let the group finish its retries in the source; " +
+					"moldau.share.retry.backoff.ms=0 ends their back-off",
+			}, concernsConsumers})
+		}
 	}
 }
 

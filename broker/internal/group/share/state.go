@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/broker/internal/metadata"
@@ -21,6 +22,8 @@ type Job struct {
 	// determines it. If StartOffsets is nil, the job deletes the state instead of initializing it.
 	StartOffsets map[common.Partition]int64
 	StateEpoch   int32
+	// Tags holds the tagged fields with which a restore initializes partitions.
+	Tags map[common.Partition]kmsg.Tags
 	// Deadline is the time by which the caller must stop sending this job's requests to the share coordinator, because
 	// the group's next job may start then.
 	Deadline time.Time

@@ -18,6 +18,7 @@ import (
 	"moldau.dev/moldau/broker/internal/share/sharepartition"
 	"moldau.dev/moldau/broker/internal/sim"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/record"
 	"moldau.dev/moldau/test/harness/history"
 )
 
@@ -35,6 +36,15 @@ type jobs struct {
 	// finished has the records whose accept or reject acknowledgement the broker has confirmed. The value is the time
 	// at which the acknowledgement was sent.
 	handled, finished sync.Map
+	// released has the time at which a confirmed release of a delivery was sent.
+	released sync.Map
+	// backoff and maxAge are the group's settings, and are 0 in some seeds.
+	backoff, maxAge time.Duration
+}
+
+type delivery struct {
+	job
+	count int16
 }
 
 type job struct {
@@ -43,8 +53,10 @@ type job struct {
 }
 
 // sharedRecords checks that a share group accepts each record or writes it to the dead-letter queue, and that a record
-// is not redelivered after a confirmed acknowledgement.
+// is not redelivered after a confirmed acknowledgement, before the end of its back-off, or after its expiry.
 func sharedRecords(l *load) func() error {
+	j := &jobs{load: l, backoff: sim.Pick(l.RNG, 0, time.Second, 4*time.Second)}
+	j.maxAge = sim.Pick(l.RNG, 0, 5*time.Second, 20*time.Second)
 	l.createTopic(deadLetterTopic, 3, map[string]*string{"errors.deadletterqueue.group.enable": new("true")})
 	configured, err := (&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
 		ResourceType: kmsg.ConfigResourceTypeGroupConfig,
@@ -54,15 +66,20 @@ func sharedRecords(l *load) func() error {
 			{Name: "share.delivery.count.limit", Value: new(sim.Pick(l.RNG, "2", "5"))},
 			{Name: "errors.deadletterqueue.topic.name", Value: new(deadLetterTopic)},
 			{Name: "errors.deadletterqueue.copy.record.enable", Value: new("true")},
+			{Name: "moldau.share.retry.backoff.ms", Value: new(fmt.Sprint(j.backoff.Milliseconds()))},
+			{Name: "moldau.share.retry.backoff.multiplier", Value: new("1")},
+			{Name: "moldau.share.record.max.age.ms", Value: new(fmt.Sprint(j.maxAge.Milliseconds()))},
+			{Name: "moldau.share.expired.deadletter.enable", Value: new("true")},
 		},
 	}}}).RequestWith(l.ctx, l.operator)
 	l.must(err)
 	l.must(kerr.ErrorForCode(configured.Resources[0].ErrorCode))
 	pause(l.ctx, time.Second) // Wait until the group configuration has reached all brokers.
-	j := &jobs{load: l, topicID: l.image().Topic(keptTopic).ID}
+	j.topicID = l.image().Topic(keptTopic).ID
 	member := l.client(0, kgo.ShareGroup(shareGroup), kgo.ConsumeTopics(keptTopic))
 	accept := func(r *kgo.Record) error {
 		j.handled.Store(job{r.Partition, r.Offset}, true)
+		j.checkBackoff(delivery{job{r.Partition, r.Offset}, int16(r.DeliveryCount())})
 		r.Ack(kgo.AckAccept)
 		return nil
 	}
@@ -101,9 +118,34 @@ func sharedRecords(l *load) func() error {
 	}
 }
 
+func (j *jobs) checkBackoff(d delivery) {
+	if when, ok := j.released.Load(delivery{d.job, d.count - 1}); ok && time.Since(when.(time.Time)) < j.backoff {
+		j.check(fmt.Errorf("%+v was released at %v, and is delivered before the end of its back-off", d, when))
+	}
+}
+
+// checkExpiry checks that no record that the worker has just acquired had expired when it sent its request.
+func (w *worker) checkExpiry(batches []byte, sentAt time.Time) {
+	for b, err := range record.Batches(batches) {
+		if w.check(err); err != nil || w.maxAge == 0 {
+			return
+		}
+		b.VisitHeader("", func(offset kafka.Offset, timestamp int64, _ []byte) bool {
+			isHeld := slices.ContainsFunc(w.held, func(d delivery) bool { return d.offset == int64(offset) })
+			if isHeld && sentAt.Sub(time.UnixMilli(timestamp)) >= w.maxAge {
+				w.check(fmt.Errorf("offset %d of partition %d is delivered after its expiry", offset, w.partition))
+			}
+			return true
+		})
+	}
+}
+
 func (j *jobs) recordDeadLetter(r *kgo.Record) {
 	offset, err := strconv.ParseInt(string(r.Headers[2].Value), 10, 64)
 	j.check(err)
+	if r.Headers[4].Value[0] == '0' && string(r.Headers[5].Value) != "Record expired." {
+		j.check(fmt.Errorf("a dead letter that was never delivered has the reason %q", r.Headers[5].Value))
+	}
 	if r.Value == nil {
 		j.check(fmt.Errorf("the dead letter for offset %d of partition %d has no copy of the record",
 			offset, r.Partition))
@@ -143,7 +185,7 @@ type worker struct {
 	epoch  int32
 	id     string
 	broker *machine
-	held   []int64
+	held   []delivery
 }
 
 // step acknowledges the records that the share consumer has acquired, and fetches more. It reports whether the broker
@@ -156,15 +198,16 @@ func (w *worker) step(ctx context.Context, rng sim.RNG) (confirmed bool) {
 		}
 	}
 	var acks []kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch
-	for _, offset := range w.held {
+	held := w.held
+	for _, d := range held {
 		kind := sim.Pick(rng, sharepartition.Accept, sharepartition.Accept, sharepartition.Accept,
 			sharepartition.Release, sharepartition.Reject)
 		if kind == sharepartition.Accept {
-			w.handled.Store(job{w.partition, offset}, true)
+			w.handled.Store(d.job, true)
 		}
 		acks = append(acks, kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{
-			FirstOffset:      offset,
-			LastOffset:       offset,
+			FirstOffset:      d.offset,
+			LastOffset:       d.offset,
 			AcknowledgeTypes: []int8{kind},
 		})
 	}
@@ -190,10 +233,12 @@ func (w *worker) step(ctx context.Context, rng sim.RNG) (confirmed bool) {
 		return false
 	}
 	p := resp.Topics[0].Partitions[0]
-	for _, a := range acks {
+	for i, a := range acks {
 		confirmed = p.AcknowledgeErrorCode == 0
 		if confirmed && a.AcknowledgeTypes[0] != sharepartition.Release {
 			w.finished.Store(job{w.partition, a.FirstOffset}, sentAt)
+		} else if confirmed {
+			w.released.LoadOrStore(held[i], sentAt)
 		}
 	}
 	for _, a := range p.AcquiredRecords {
@@ -202,8 +247,11 @@ func (w *worker) step(ctx context.Context, rng sim.RNG) (confirmed bool) {
 				w.check(fmt.Errorf("offset %d of partition %d was acknowledged at %v, and %v delivers it again",
 					offset, w.partition, when, w.broker))
 			}
-			w.held = append(w.held, offset)
+			d := delivery{job{w.partition, offset}, a.DeliveryCount}
+			w.checkBackoff(d)
+			w.held = append(w.held, d)
 		}
 	}
+	w.checkExpiry(p.Records, sentAt)
 	return confirmed
 }
