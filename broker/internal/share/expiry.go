@@ -6,8 +6,6 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker/internal/share/sharepartition"
-	"moldau.dev/moldau/broker/internal/storage"
-	"moldau.dev/moldau/broker/internal/storage/segment"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/queueheader"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -33,7 +31,6 @@ type expiryScan struct {
 	nowDigits, nowUTC []byte
 
 	scannedBytes int
-	buf          []byte
 	parts        []sharepartition.LogBatch
 }
 
@@ -48,7 +45,7 @@ func (p *partition) newExpiryScanLocked(now time.Time) *expiryScan {
 	s := expiryScans.Get().(*expiryScan)
 	from, _ := p.core.NextFetchOffset()
 	*s = expiryScan{
-		from: from, nowMs: now.UnixMilli(), maxAgeMs: maxAgeMs, usesHeader: usesHeader, buf: s.buf, parts: s.parts[:0],
+		from: from, nowMs: now.UnixMilli(), maxAgeMs: maxAgeMs, usesHeader: usesHeader, parts: s.parts[:0],
 		nowDigits: strconv.AppendInt(s.nowDigits[:0], now.UnixMilli(), 10),
 		nowUTC:    now.UTC().AppendFormat(s.nowUTC[:0], time.RFC3339),
 	}
@@ -57,32 +54,28 @@ func (p *partition) newExpiryScanLocked(now time.Time) *expiryScan {
 
 func (p *partition) isQueueTopic() bool { return p.replica.Log().Config().Queue.Enabled }
 
-// yieldParts reads one batch of records and yields its expired and unexpired parts. It reports whether to continue.
+// yieldParts yields the expired and unexpired parts of a batch. It reports whether to continue.
 func (s *expiryScan) yieldParts(
-	records storage.Slice, e segment.Extent, yield func(sharepartition.LogBatch) bool,
-) (more bool, err error) {
-	records.Narrow(e, e)
-	if s.buf, err = records.ReadAll(s.buf[:0]); err != nil {
-		return false, err
-	}
+	whole sharepartition.LogBatch, data []byte, yield func(sharepartition.LogBatch) bool,
+) bool {
 	first := len(s.parts)
-	if !s.split() {
-		s.parts = append(s.parts[:first], sharepartition.LogBatch{First: e.First, End: e.End})
+	if !s.split(data) {
+		s.parts = append(s.parts[:first], whole)
 	}
 	for _, part := range s.parts[first:] {
 		if !yield(part) {
-			return false, nil
+			return false
 		}
 	}
-	return s.scannedBytes < maxScanBytes && len(s.parts) < maxScanParts, nil
+	return s.scannedBytes < maxScanBytes && len(s.parts) < maxScanParts
 }
 
-// split appends the parts of the batch in buf. It returns false if the batch is to be delivered whole, because no
+// split appends the parts of a batch. It returns false if the batch is to be delivered whole, because no
 // record has expired or the batch is unreadable. The consumer then reports the damage, which skipping would hide.
-func (s *expiryScan) split() (hasExpired bool) {
-	batch, _, err := record.Read(s.buf)
+func (s *expiryScan) split(data []byte) (hasExpired bool) {
+	batch, _, err := record.Read(data)
 	if err != nil {
-		s.scannedBytes += len(s.buf)
+		s.scannedBytes += len(data)
 		return false
 	}
 	var last *sharepartition.LogBatch

@@ -1,7 +1,6 @@
 package share
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -251,8 +250,7 @@ func (f *fetchState) acquireLocked(src *fetchPartition, got *replica.FetchResult
 func yieldBatches(
 	got *replica.FetchResult, expiry *expiryScan, yield func(sharepartition.LogBatch) bool,
 ) (seen []segment.Extent, _ error) {
-	var readErr error
-	err := got.Records.Extents(func(e segment.Extent) (more bool) {
+	err := got.Records.ReadExtents(expiry != nil, func(e segment.Extent, data []byte) bool {
 		seen = append(seen, e)
 		for len(got.Aborted) > 0 && got.Aborted[0].LastOffset < e.First {
 			// Drop the aborted transactions that end before this batch, so that checking all batches does not take
@@ -263,10 +261,9 @@ func yieldBatches(
 		if expiry == nil || b.Undeliverable {
 			return yield(b)
 		}
-		more, readErr = expiry.yieldParts(got.Records, e, yield)
-		return more
+		return expiry.yieldParts(b, data, yield)
 	})
-	return seen, cmp.Or(err, readErr)
+	return seen, err
 }
 
 func isAborted(e segment.Extent, all []producerstate.AbortedTxn) bool {

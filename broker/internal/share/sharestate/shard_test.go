@@ -196,7 +196,8 @@ func TestRandomWritesMatchModel(t *testing.T) {
 				for range rng.IntN(5) {
 					first := kafka.Offset(rng.IntN(50))
 					b := Batch{
-						first, first + kafka.Offset(rng.IntN(10)-1), DeliveryState(rng.IntN(5)), int16(rng.IntN(4)), false, 0,
+						first, first + kafka.Offset(rng.IntN(10)-1), DeliveryState(rng.IntN(5)), int16(rng.IntN(4)),
+						rng.IntN(2) == 0, rng.Int64N(3),
 					}
 					for req.StateBatches = append(req.StateBatches, b); first <= b.LastOffset; first++ {
 						if m.states[first] == nil || compareProgress(b, *m.states[first]) > 0 {

@@ -122,8 +122,12 @@ func (r *batchReader) peek(n int) ([]byte, error) {
 }
 
 func (r *batchReader) release() {
-	if r.buf.Cap() <= 4*readChunkSize {
-		bufferPool.Put(r.buf)
-	}
+	releaseBuffer(r.buf)
 	r.buf = nil
+}
+
+func releaseBuffer(buf *bytes.Buffer) {
+	if buf.Cap() <= 4*readChunkSize {
+		bufferPool.Put(buf)
+	}
 }

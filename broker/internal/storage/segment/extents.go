@@ -1,6 +1,8 @@
 package segment
 
 import (
+	"bytes"
+
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 )
@@ -22,6 +24,16 @@ type Extent struct {
 // Extents calls a function for every complete batch of a non-empty Slice, until the function returns false. It returns
 // an I/O error or a *CorruptError.
 func (s *Slice) Extents(each func(Extent) bool) error {
+	return s.ReadExtents(false, func(e Extent, _ []byte) bool { return each(e) })
+}
+
+// ReadExtents is like Extents. If withData is set, it also passes the batch, which is valid only during the call.
+func (s *Slice) ReadExtents(withData bool, each func(Extent, []byte) bool) error {
+	var large *bytes.Buffer
+	if withData {
+		large = bufferPool.Get().(*bytes.Buffer)
+		defer releaseBuffer(large)
+	}
 	scan := s.seg.scan(s.seg.log.file, s.Position, s.seg.Size())
 	defer scan.release()
 	for end := s.Position + int64(s.Size); scan.position < end; {
@@ -45,11 +57,39 @@ func (s *Slice) Extents(each func(Extent) bool) error {
 				e.Transaction = b.ProducerID()
 			}
 		}
-		if !each(e) {
+		var data []byte
+		if withData {
+			if data, err = scan.readBatch(h, large); err != nil {
+				return err
+			}
+		}
+		if !each(e, data) {
 			break
 		}
 	}
 	return nil
+}
+
+// readBatch returns the batch whose header next has just returned. Unless the scanner has buffered it, the batch is
+// read into large. The same read refills the scanner's buffer, which saves a system call for the next header.
+func (s *scanner) readBatch(h header, large *bytes.Buffer) ([]byte, error) {
+	if b := s.buf[h.position-s.bufStart : s.bufLen]; len(b) >= h.size {
+		return b[:h.size], nil
+	}
+	ahead := record.HeaderSize
+	if h.size < len(s.buf) {
+		ahead = len(s.buf)
+	}
+	size := int(min(int64(h.size+ahead), s.limit-h.position))
+	large.Reset()
+	large.Grow(size)
+	b := large.AvailableBuffer()[:size]
+	n, err := s.file.ReadAt(b, h.position)
+	if n < h.size {
+		return nil, readError(s.file, err)
+	}
+	s.bufStart, s.bufLen = h.end(), copy(s.buf[:], b[h.size:n])
+	return b[:h.size], nil
 }
 
 // Narrow shrinks the Slice to the batches from first to last inclusive, which must come from Extents.
