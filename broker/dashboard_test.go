@@ -12,6 +12,7 @@ import (
 	"time"
 
 	dto "github.com/prometheus/client_model/go"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.yaml.in/yaml/v3"
 
@@ -25,6 +26,8 @@ func TestDashboardAndAlertsUseMetricsThatExist(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, newTestCA(t).settings("listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SSL",
 		"moldau.store.url="+t.TempDir(), "remote.log.manager.task.interval.ms=20",
+		"share.coordinator.state.topic.num.partitions=1",
+		"group.share.heartbeat.interval.ms=100", "group.share.min.heartbeat.interval.ms=100",
 		"rlmm.config.remote.log.metadata.topic.num.partitions=1")...)
 	n.createTopic("events", 1, offloadedTopic("iceberg.enable", "true"))
 	n.produce("events", 0, 10_000, smallBatches()...)
@@ -36,6 +39,8 @@ func TestDashboardAndAlertsUseMetricsThatExist(t *testing.T) {
 	if _, err := n.admin().DeleteRecords(t.Context(), offsetsOf("events", 10)); err != nil {
 		t.Fatal(err)
 	}
+	n.alterGroup("workers", "share.auto.offset.reset", "earliest")
+	must.OK(t, n.client(kgo.ShareGroup("workers"), kgo.ConsumeTopics("events")).PollFetches(t.Context()).Err())
 	c := n.rawWithTopicNames()
 	sendRequest[*kmsg.FetchResponse](c, fetchRequest("nowhere", 0))
 	known := seriesOf(n.scrape())

@@ -136,3 +136,25 @@ func TestRestoreKeepsBackoffAndProgressOfShareGroup(t *testing.T) {
 	s.want(1, "moldau_share_retrying_records", labels...)
 	s.want(2, "moldau_share_expired_records_total", labels...)
 }
+
+func TestRecordsInTheObjectStoreExpire(t *testing.T) {
+	t.Parallel()
+	n := startTieredNode(t, memstore.New(), "moldau.diskless.upload.interval.ms=1")
+	n.createTopic("tiered", 1, offloadedTopic("moldau.queue.enable", "true"))
+	n.createTopic("diskless", 1, map[string]*string{"diskless.enable": new("true"), "moldau.queue.enable": new("true")})
+	for _, topic := range []string{"tiered", "diskless"} {
+		past := []kgo.RecordHeader{{Key: "expires-at", Value: []byte("2001-01-01T00:00:00Z")}}
+		must.OK(t, n.client().ProduceSync(t.Context(),
+			&kgo.Record{Topic: topic, Headers: past}, &kgo.Record{Topic: topic}).FirstErr())
+		if topic == "tiered" {
+			n.produce(topic, 2, 20_000, smallBatches()...)
+			n.awaitOffloaded(topic)
+		}
+		n.alterGroup(topic, "share.auto.offset.reset", "earliest")
+		fetches := n.client(kgo.ShareGroup(topic), kgo.ConsumeTopics(topic)).PollFetches(t.Context())
+		must.OK(t, fetches.Err())
+		if first := fetches.Records()[0].Offset; first != 1 {
+			t.Errorf("the first record of %s has the offset %d, want 1", topic, first)
+		}
+	}
+}

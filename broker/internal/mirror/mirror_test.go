@@ -495,7 +495,8 @@ func TestShareGroupThatABackoffHoldsBackIsReported(t *testing.T) {
 	member := source.Client(kgo.ShareGroup("q"), kgo.ConsumeTopics("a"))
 	for n := 0; n < total; {
 		for _, r := range member.PollFetches(t.Context()).Records() {
-			if n++; r.Offset == 0 {
+			n++
+			if r.Offset == 0 {
 				r.Ack(kgo.AckRelease)
 			} else {
 				r.Ack(kgo.AckAccept)

@@ -127,7 +127,8 @@ func (j *jobs) checkBackoff(d delivery) {
 // checkExpiry checks that no record that the worker has just acquired had expired when it sent its request.
 func (w *worker) checkExpiry(batches []byte, sentAt time.Time) {
 	for b, err := range record.Batches(batches) {
-		if w.check(err); err != nil || w.maxAge == 0 {
+		w.check(err)
+		if err != nil || w.maxAge == 0 {
 			return
 		}
 		b.VisitHeader("", func(offset kafka.Offset, timestamp int64, _ []byte) bool {
