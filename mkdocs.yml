@@ -76,6 +76,7 @@ nav:
       - guides/lag.md
       - guides/data-flow.md
       - guides/queues.md
+      - guides/from-rabbitmq-and-sqs.md
       - guides/transactions.md
       - guides/two-phase-commit.md
       - guides/compaction.md

@@ -32,8 +32,8 @@ func TestEveryCommandIsDestructiveOrKnownToBeHarmless(t *testing.T) {
 		"cluster log-dirs,cluster may-stop,compare,configs subscriptions,connectors alter,connectors plugins,"+
 		"connectors restart,connectors snapshot,connectors stop,connectors try,console,doctor,export,find,flow,"+
 		"partitions damaged,partitions scrub,partitions throttle,quorum add,quotas set,registry,rest,schemas config,"+
-		"schemas register,schemas sample,login token,login console,mirrors drill,mirrors report,"+
-		"sql serve,store cost,tokens renew,topics offsets,transactions find-hanging", ",")
+		"schemas register,schemas sample,login token,login console,mirrors drill,mirrors report,delayed enable,"+
+		"share dead-letters,sql serve,store cost,tokens renew,topics offsets,transactions find-hanging", ",")
 	for _, cmd := range leaves(newTree()) {
 		isHarmless := slices.Contains(harmlessVerbs, cmd.Name()) || slices.Contains(harmless, path(cmd))
 		if cmd.Flag("context") != nil && isHarmless == cmdline.IsDestructive(cmd) {

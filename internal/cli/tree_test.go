@@ -178,6 +178,7 @@ func TestNoCommandChangesAnythingWithDryRun(t *testing.T) {
 		"partitions balance":    "orders -y",
 		"partitions elect":      "testdata/cluster/elect.txtar",
 		"apply":                 "testdata/script/apply.txtar",
+		"share redrive":         "testdata/script/share_redrive.txtar",
 		"streams reset":         "testdata/script/streams.txtar",
 		"cluster may-stop":      "testdata/cluster/may_stop.txtar",
 		"cluster decommission":  "testdata/script/decommission.txtar",
@@ -217,7 +218,7 @@ func TestNoCommandChangesAnythingWithDryRun(t *testing.T) {
 func TestEveryFlagRejectsAnEmptyValue(t *testing.T) {
 	t.Parallel()
 	meaningful := regexp.MustCompile(`^(schemas config --(compatibility|policy|group|alias|mode)|` +
-		`produce --(key|null)|(share )?consume --(format|key-separator|delimiter|null|key))$`)
+		`produce --(key|null)|delayed \w+ --key|(share )?consume --(format|key-separator|delimiter|null|key))$`)
 	for _, cmd := range leaves(newTree()) {
 		// Call cobra's InheritedFlags for its side effect, which adds the flags of parent commands to cmd.Flags.
 		cmd.InheritedFlags()

@@ -53,6 +53,9 @@ func assemble(f *facts) *Graph {
 	for _, t := range f.tables {
 		a.addTable(t)
 	}
+	for _, d := range f.delays {
+		a.addDelay(d)
+	}
 	for _, topic := range sortedKeys(f.writers) {
 		for _, w := range f.writers[topic] {
 			a.addWriter(topic, w)
@@ -160,6 +163,19 @@ func (a *assembler) addTable(t admin.Table) {
 		Skipped:     map[string]int64{"error_row": t.ErrorRows, "deleted": t.MissingOffsets, "diverged": t.LostOffsets},
 		LastSkipped: time.UnixMilli(t.LastSkipMs),
 	})
+}
+
+// addDelay adds the node that stands for the deliveries from a delay topic to its target. Its edges have no lag,
+// because a record that is not due is not behind.
+func (a *assembler) addDelay(d admin.DelayTopic) {
+	n := a.node(Delay, d.Topic)
+	n.Detail = human.Count(d.Waiting, "waiting record")
+	if d.Unindexed > 0 {
+		n.Detail = "up to " + human.Count(d.Waiting+d.Unindexed, "waiting record")
+	}
+	n.IsFailed, n.Problems = len(d.Problems) > 0, d.Problems
+	a.connect(n, Reads, d.Topic)
+	a.connect(n, Writes, d.Target)
 }
 
 func behindBy(ms int64) string { return "behind by " + FormatAge(ms) }

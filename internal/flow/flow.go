@@ -44,6 +44,7 @@ const (
 	Query       Kind = "query"
 	Application Kind = "application"
 	Table       Kind = "table"
+	Delay       Kind = "delay"
 	Group       Kind = "group"
 	ShareGroup  Kind = "share group"
 )
@@ -55,7 +56,7 @@ func (k Kind) ID(name string) string { return string(k) + ":" + name }
 type Node struct {
 	ID   string `json:"id"`
 	Kind Kind   `json:"kind"`
-	// Name is the client ID of a producer, and the topic of a table.
+	// Name is the client ID of a producer, and the topic of a table or a delay.
 	Name string `json:"name"`
 	// Detail is a few words, such as a producer's principal or a connector's class.
 	Detail string `json:"detail,omitempty"`

@@ -57,6 +57,7 @@ type facts struct {
 	// hasAllWriters is true if every broker has reported its writers.
 	hasAllWriters bool
 	tables        []admin.Table
+	delays        []admin.DelayTopic
 	// plans holds the plans of streams groups by group.
 	plans map[string]*plan.Plan
 	// connectors is nil unless a worker has responded.
@@ -136,6 +137,11 @@ func (g *gatherer) askBrokers(ctx context.Context) error {
 		if !errors.Is(err, storetag.ErrUnsupported) { // Such a broker has no tables.
 			g.miss("tables", err)
 		}
+	})
+	wg.Go(func() {
+		var err error
+		g.delays, err = g.cluster.ListDelayTopics(ctx)
+		g.miss("delay topics", err)
 	})
 	wg.Go(func() { g.readWriters(ctx) })
 	topics, err := g.cluster.ListTopics(ctx, admin.ListTopicsRequest{Internal: true, MetadataOnly: true})

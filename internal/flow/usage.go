@@ -81,6 +81,10 @@ func shorten(items []string) []string {
 
 func (u Use) phrase() string {
 	switch {
+	case u.Node.Kind == Delay && u.Role == Reads:
+		return fmt.Sprintf("it has %s, which would never be delivered", u.Node.Detail)
+	case u.Node.Kind == Delay:
+		return fmt.Sprintf("delay topic %s has %s for it", u.Node.Name, u.Node.Detail)
 	case u.Role == Reads:
 		return fmt.Sprintf("%s reads it", u.Node)
 	case u.Role == DeadLetters:

@@ -113,7 +113,9 @@ func (d *differ) topics() {
 	declared := topicNames(d.want.Topics)
 	maps.Copy(declared, d.sqlTopics())
 	for _, name := range sortedKeys(d.have.topics) {
-		if !declared[name] && !d.have.isInternal(name) && d.have.mirrored[name].mirror == "" {
+		// Without its redrive log, the letters of a dead-letter topic would be sent back a second time.
+		isKept := declared[name] || declared[strings.TrimSuffix(name, admin.RedriveLogSuffix)]
+		if !isKept && !d.have.isInternal(name) && d.have.mirrored[name].mirror == "" {
 			d.plan(Change{
 				Action: Delete, Kind: Topics, Resource: "topic " + name,
 				Details: []Detail{removed("partitions", d.have.topics[name].Partitions)},

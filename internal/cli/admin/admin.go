@@ -16,7 +16,7 @@ import (
 func New(env *cmdline.Env) []*cobra.Command {
 	return []*cobra.Command{
 		newTopics(env), newGroups(env), newShare(env), newStreams(env), newTransactions(env), newConfigs(env),
-		newUsers(env), newTokens(env), newACLs(env), newQuotas(env),
+		newDelayed(env), newUsers(env), newTokens(env), newACLs(env), newQuotas(env),
 		newCluster(env), newPartitions(env), newQuorum(env), newStore(env), newBackup(env),
 		newMirrors(env), newTables(env), newFlow(env), newApply(env), newExport(env), newDoctor(env),
 	}
@@ -79,6 +79,7 @@ func (t *commandGroup) run(
 			OnProgress:     onProgress,
 			OnWarning:      func(message string) { t.env.Notef("moldau: %s", message) },
 			Dial:           t.conn.DirectClient,
+			NewClient:      func(opts ...kgo.Opt) (*kgo.Client, error) { return t.conn.Client(cmd.Context(), opts...) },
 			Now:            t.env.Now,
 		})}
 		defer s.admin.WatchController(cmd.Context())()

@@ -10,7 +10,7 @@ import (
 )
 
 // newShare returns the command 'moldau share'. It has the same subcommands as 'moldau groups', but they apply only to
-// share groups and have their own help texts.
+// share groups and have their own help texts. It adds the commands for queues.
 func newShare(env *cmdline.Env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "share",
@@ -24,6 +24,7 @@ share reset' created it. 'moldau configs describe group NAME --all' shows its se
 		Example: `  moldau share reset workers -t jobs --to-earliest -y
   moldau share consume workers jobs -n 10
   moldau share describe workers
+  moldau share dead-letters workers
   moldau share explain workers`,
 	}
 	t := newCommandGroup(env, cmd)
@@ -36,6 +37,10 @@ share reset' created it. 'moldau configs describe group NAME --all' shows its se
 		verb.Short = help.short
 		verb.Long = help.short + ".\n\n" + help.more
 		verb.Example = examples.Replace(verb.Example)
+	}
+	for _, verb := range []*cobra.Command{t.newShareStatus(), t.newShareDeadLetters(), t.newShareRedrive()} {
+		cmd.AddCommand(verb)
+		cmdline.AddNameFlag(verb, "group")
 	}
 	return cmd
 }

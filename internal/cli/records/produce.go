@@ -1,6 +1,7 @@
 package records
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -52,6 +53,7 @@ type produceCommand struct {
 	create         bool
 	repartition    bool
 	quiet          bool
+	schedule       schedule
 
 	deliveryTimeout time.Duration
 	// afterSignal caps deliveryTimeout after a signal such as SIGINT.
@@ -94,6 +96,9 @@ and earlier records stay written. If it is interrupted, it still writes the
 records that it has already read. If the topic is deleted and created again, the
 command continues with the new topic, except in a transaction.
 
+With --deliver-at or --deliver-after, the records wait in the delay topic of TOPIC
+until they are due. See 'moldau delayed'.
+
 With --transactional-id, the whole input is one transaction. Consumers with
 read_committed see all records, or none after a failure or an interrupt.`,
 		Example: `  moldau produce events hello world               # two records
@@ -101,6 +106,7 @@ read_committed see all records, or none after a failure or an interrupt.`,
   moldau produce users -k alice --tombstone       # a null value, which deletes the key
   moldau produce events -K : -f lines.txt         # key:value, from a file
   tail -f app.log | moldau produce logs -z zstd   # a stream, compressed
+  moldau produce jobs remind --deliver-after 2h   # delivered in two hours
   moldau produce images -k cat -i whole -f cat.png
   moldau consume a -o json --to end --isolation read_committed | moldau produce b -i json`,
 		Args: cmdline.Args(0, cmdline.Many),
@@ -133,6 +139,7 @@ read_committed see all records, or none after a failure or an interrupt.`,
 	flags.BoolVar(&c.create, "create", false, "create the topic with the brokers' defaults if it does not exist")
 	flags.BoolVar(&c.repartition, "repartition", false, "ignore the partitions of JSON records")
 	flags.BoolVarP(&c.quiet, "quiet", "q", false, "do not print progress or the summary")
+	c.schedule.addFlags(cmd)
 	c.addRules(cmd)
 	// Registering a shell completion fails only for an unknown flag.
 	_ = cmd.RegisterFlagCompletionFunc("input",
@@ -257,8 +264,12 @@ func (c *produceCommand) run(cmd *cobra.Command, args []string) error {
 	if err := c.codec.open(lookups, client); err != nil {
 		return err
 	}
+	if s.overrides.topic, err = c.schedule.prepare(cmd.Context(), c.env, client, stamp.topic); err != nil {
+		return c.conn.Explain(err)
+	}
+	s.schedule = c.schedule
 	if stamp.topic != "" { // Check now that the topic exists, because the first record may arrive late or never.
-		if _, err := s.prepareTopic(cmd.Context(), stamp.topic); err != nil {
+		if _, err := s.prepareTopic(cmd.Context(), cmp.Or(s.schedule.delayTopic, stamp.topic)); err != nil {
 			return c.conn.Explain(err)
 		}
 	}

@@ -2,6 +2,7 @@ package records
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,6 +45,7 @@ type recordOverrides struct {
 // sender writes records to topics. One goroutine calls send and then finish. The client calls onResult from its own
 // goroutine.
 type sender struct {
+	schedule   schedule
 	env        *cmdline.Env
 	client     *kgo.Client
 	producer   *client.Producer
@@ -146,21 +148,23 @@ func (s *sender) send(r *kgo.Record) error {
 	if err := s.applyOverrides(r); err != nil {
 		return fmt.Errorf("record %d: %w", s.sent, err)
 	}
-	partitions, ok := s.topics[r.Topic]
+	topic := cmp.Or(s.schedule.delayTopic, r.Topic)
+	partitions, ok := s.topics[topic]
 	if !ok {
 		var err error
-		if partitions, err = s.prepareTopic(s.writeCtx, r.Topic); err != nil {
+		if partitions, err = s.prepareTopic(s.writeCtx, topic); err != nil {
 			return err
 		}
 	}
 	if int(r.Partition) >= partitions {
-		err := fmt.Errorf("record %d: %w", s.sent, errNoPartition(r.Topic, r.Partition, partitions))
+		err := fmt.Errorf("record %d: %w", s.sent, errNoPartition(topic, r.Partition, partitions))
 		return cmdline.WithHint(err, "add partitions with 'moldau topics add-partitions', or pass --repartition to "+
 			"ignore the partitions of JSON records")
 	}
 	if err := s.codec.encode(r); err != nil {
 		return fmt.Errorf("record %d: %w", s.sent, err)
 	}
+	s.schedule.apply(r, s.env.Now)
 	number := s.sent
 	s.producer.Produce(s.writeCtx, r, func(r *kgo.Record, err error) { s.onResult(number, r, err) })
 	return nil

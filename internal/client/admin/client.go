@@ -37,6 +37,9 @@ type Options struct {
 	// Dial, if not nil, returns a new client for the controller listener at address. AddVoter needs it if the
 	// request has no endpoints, and closes the client after use.
 	Dial func(address string) (*kgo.Client, error)
+	// NewClient returns a new client of the same user with additional options. Redrive and CancelDelayed need it to
+	// produce records, and close the client after use.
+	NewClient func(...kgo.Opt) (*kgo.Client, error)
 	// Now returns the current time. The default is time.Now.
 	Now func() time.Time
 }

@@ -136,6 +136,7 @@ func allChecks() []check {
 		{"diskless", "Diskless topics, if there are any, work and keep their traffic within racks", checkDiskless},
 		{"mirrors", "The mirrors, if there are any, keep up with their sources", checkMirrors},
 		{"tables", "The Iceberg tables, if there are any, keep up with their topics", checkTables},
+		{"delays", "The delay topics, if there are any, deliver on time and are backed up", checkDelays},
 		{"connectors", "No connector has failed or has raised an alert", checkConnectors},
 		{queriesCheck, "No SQL query fails, waits for another one, or is paused with work to do", checkQueries},
 		{skipsCheck, "No records have been skipped unexpectedly in the last week", checkSkips},

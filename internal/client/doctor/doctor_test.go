@@ -109,7 +109,7 @@ type scenario struct {
 
 func scenarios() []scenario {
 	return slices.Concat(durabilityScenarios(), diskScenarios(), securityScenarios(), operationScenarios(),
-		storeScenarios(), disklessScenarios(), mirrorScenarios(), queryScenarios(), skipScenarios(),
+		storeScenarios(), disklessScenarios(), mirrorScenarios(), delayScenarios(), queryScenarios(), skipScenarios(),
 		missingFactScenarios())
 }
 

@@ -36,6 +36,7 @@ type Facts struct {
 	Store         Result[admin.StoreStatus]
 	Mirrors       Result[[]mirrortag.Mirror]
 	Tables        Result[[]admin.Table]
+	Delays        Result[[]admin.DelayTopic]
 	Connectors    Result[map[string]Connector]
 	Queries       Result[[]Query]
 	Groups        Result[[]Group]
@@ -117,6 +118,7 @@ func Gather(ctx context.Context, cl *admin.Client, sources Sources, now time.Tim
 	})
 	wg.Go(func() { facts.Mirrors = read(requests, nil, cl.ListMirrors) })
 	wg.Go(func() { facts.Tables = read(requests, nil, cl.ListTables) })
+	wg.Go(func() { facts.Delays.Value, facts.Delays.Err = cl.ListDelayTopics(requests) })
 	if !slices.Contains(sources.Skip, skipsCheck) {
 		wg.Go(func() { facts.Groups = readGroups(requests, cl, sources) })
 	}

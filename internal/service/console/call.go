@@ -28,6 +28,8 @@ type call struct {
 	dryRun bool
 	// masked indicates that record fields are masked for the user, so the result must not contain record contents.
 	masked bool
+	// hasMask reports whether fields in a part of a topic's records, "key" or "value", are masked for the user.
+	hasMask func(topic, part string) bool
 
 	err error
 }

@@ -208,8 +208,8 @@ func TestEmbeddedUIFilesMatchSourcesAndSizeLimit(t *testing.T) {
 	if err != nil || string(assets["sources.sha256"].plain) != fmt.Sprintf("%x\n", sum.Sum(nil)) {
 		t.Errorf("dist is outdated relative to internal/service/console/ui: run make console (%v)", err)
 	}
-	// Only the pages of a streams application, of SQL, of connectors and of the data flow load these files.
-	for name, limit := range map[string]int{"diagram.js": 2_500, "editors.js": 15_500} {
+	// Only the pages of a streams application, of SQL, of connectors, of a queue and of the data flow load these files.
+	for name, limit := range map[string]int{"diagram.js": 2_500, "editors.js": 16_500} {
 		if size := len(assets[name].gzipped()); size > limit {
 			t.Errorf("the compressed %s has %d bytes, want at most %d", name, size, limit)
 		}

@@ -80,6 +80,12 @@ func isUnlisted(err error) bool {
 // missingACLError returns an error that names the ACL whose absence caused err. It returns nil if err has another
 // cause. problem is the text of err.
 func (c *console) missingACLError(ctx context.Context, call *call, needs permission, err error, problem string) error {
+	if needs.resource == severalResources {
+		if errors.Is(err, admin.ErrUnauthorized) {
+			return service.Errorf(40301, "%s lacks a permission: %s", call.id.Principal, problem)
+		}
+		return nil
+	}
 	codes := map[kmsg.ACLResourceType]*kerr.Error{
 		topic: kerr.TopicAuthorizationFailed, group: kerr.GroupAuthorizationFailed,
 		cluster: kerr.ClusterAuthorizationFailed, transaction: kerr.TransactionalIDAuthorizationFailed,

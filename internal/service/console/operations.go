@@ -52,6 +52,8 @@ const (
 	// configResource stands for the ACL resource type of an operation on configs, which depends on the arguments. It
 	// means a topic if the first argument is "topic", and the cluster otherwise.
 	configResource = kmsg.ACLResourceTypeAny
+	// severalResources marks an operation that needs several ACLs. Its own error names the step that was denied.
+	severalResources kmsg.ACLResourceType = -1
 )
 
 // operations returns all operations of the console, keyed by "NOUN VERB".
@@ -135,6 +137,25 @@ func operations() map[string]operation {
 		"groups delete": {
 			handle: deleteGroups, mutates: true, minArgs: 1, maxArgs: maxArgs,
 			requiredACL: permission{kmsg.ACLOperationDelete, group},
+		},
+		"share status": {
+			handle: describeQueue, minArgs: 1, maxArgs: 1, requiredACL: permission{kmsg.ACLOperationDescribe, group},
+		},
+		"share dead-letters": {
+			handle: listDeadLetters, minArgs: 1, maxArgs: 1, params: []string{"all=true", "reason"},
+			requiredACL: permission{kmsg.ACLOperationDescribeConfigs, group},
+		},
+		"share redrive": {
+			handle: redrive, mutates: true, minArgs: 1, maxArgs: 1, params: []string{"all=true", "reason", "id"},
+			requiredACL: permission{resource: severalResources},
+		},
+		"delayed list": {
+			handle: listDelayed, minArgs: 1, maxArgs: 1, params: []string{"key"},
+			requiredACL: permission{resource: severalResources},
+		},
+		"delayed cancel": {
+			handle: cancelDelayed, mutates: true, minArgs: 1, maxArgs: 1, params: []string{"key", "key-base64"},
+			requiredACL: permission{resource: severalResources},
 		},
 		"streams list": {handle: listApplications},
 		"streams describe": {
@@ -238,8 +259,9 @@ func (c *console) serveOperation(r *http.Request, id *service.Identity) (any, er
 	conf := c.host.Config
 	call := &call{
 		id: id, args: query["arg"], query: query, input: body.Input,
-		dryRun: query.Has("dry-run"),
-		masked: len(conf.MaskedFields) > 0 && !slices.Contains(conf.UnmaskedUsers, id.Principal),
+		dryRun:  query.Has("dry-run"),
+		masked:  len(conf.MaskedFields) > 0 && !slices.Contains(conf.UnmaskedUsers, id.Principal),
+		hasMask: func(topic, part string) bool { return conf.MaskFor(id.Principal, topic)[part] != nil },
 	}
 	if op.mutates && !call.dryRun {
 		if r.Method != http.MethodPost {
@@ -284,5 +306,5 @@ func (c *console) serveOperation(r *http.Request, id *service.Identity) (any, er
 
 // adminClient returns an admin client that acts as the user.
 func adminClient(id *service.Identity) *admin.Client {
-	return admin.New(id.Client(), admin.Options{Allowed: id.IsAllowed})
+	return admin.New(id.Client(), admin.Options{Allowed: id.IsAllowed, NewClient: id.NewClient})
 }

@@ -47,6 +47,12 @@ func TestScreenshots(t *testing.T) {
 		time.Sleep(*fill)
 		n.runBrowserScript("screenshots.js", "console", *images, "http://"+n.http+"/")
 	})
+	t.Run("queue", func(t *testing.T) {
+		openTerminal(t, newWorkDir(t)).run("./moldau start", "--log-level info.")
+		n := &node{T: t, kafka: "localhost:9092", http: "localhost:9080"}
+		n.fillQueue()
+		n.runBrowserScript("screenshots.js", "queue", *images, "http://"+n.http+"/")
+	})
 	t.Run("operations", func(t *testing.T) {
 		cluster := openTerminal(t, newWorkDir(t))
 		cluster.run("./moldau cluster local --nodes 4 --override moldau.balancer.throttle.bytes.per.second=300000",

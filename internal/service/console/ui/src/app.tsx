@@ -50,6 +50,7 @@ function View({ path: [section, name, part, partition, offset] }: { path: (strin
       return name ? <Topic name={name} part={part} /> : <Topics />;
     case "groups":
       if (name === undefined) return <Groups />;
+      if (part === "queue") return <Editors show={({ Queue }) => <Queue group={name} />} />;
       return part === "reset" ? <Reset group={name} /> : <Group name={name} />;
     case "streams":
       return name ? <Application name={name} /> : <Applications />;

@@ -58,7 +58,7 @@ export function commandLine(c: Command | string): string {
   ].join(" ");
 }
 
-function commandURL(c: Command): string {
+export function commandURL(c: Command): string {
   const query = [...c.args.map((arg) => ["arg", arg]), ...c.flags.map(([name, value]) => [name, String(value)])];
   return `api/v1/${c.name.replace(" ", "/")}?${new URLSearchParams(query)}`;
 }

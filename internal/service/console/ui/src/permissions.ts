@@ -44,6 +44,8 @@ const actionsByPage = (name: string, on?: string): Record<string, Record<string,
   },
   "groups/NAME": {
     reset: [`read group ${name}`],
+    redrive: [`write transactional-id moldau-redrive-${name}`],
+    cancel: [`write topic ${on?.split(" ")[0]}`],
     delete: [`delete group ${name}`],
   },
   connectors: {

@@ -119,7 +119,7 @@ const initialRows = 100;
 /** Follows the first link of a clicked table row, unless the user is selecting text. */
 function openRow(e: MouseEvent) {
   const target = e.target as Element;
-  if (!target.closest("a") && getSelection()!.isCollapsed)
+  if (!target.closest("a, label") && getSelection()!.isCollapsed)
     target.closest("tr")?.querySelector<HTMLElement>("a:not(.button)")?.click();
 }
 

@@ -1,6 +1,6 @@
 // Takes the pictures of the documentation. TestScreenshots in test/e2e/console calls it in these ways:
 //
-//   screenshots.js console|moves|doctor DIRECTORY URL
+//   screenshots.js console|moves|doctor|queue DIRECTORY URL
 //   screenshots.js terminal DIRECTORY SCREEN...
 
 import { launch } from "./browser.js";
@@ -56,6 +56,15 @@ async function takeDoctor(url) {
   await save("console-doctor");
 }
 
+async function takeQueue(url) {
+  await page.goto(`${url}#/groups/senders/queue`);
+  await page.getByLabel("0@2").check();
+  await page.getByLabel("0@3").check();
+  await page.getByText("Redrive 2 selected").waitFor();
+  await page.getByLabel("Cancel cart-311").waitFor();
+  await save("console-queue");
+}
+
 /** Converts a terminal's output to HTML. It supports the color codes that moldau prints. */
 function toHTML(screen) {
   return screen
@@ -81,6 +90,6 @@ async function takeTerminal(screens) {
   await save("terminal");
 }
 
-const pages = { console: takeConsole, moves: takeMoves, doctor: takeDoctor };
+const pages = { console: takeConsole, moves: takeMoves, doctor: takeDoctor, queue: takeQueue };
 await (subject === "terminal" ? takeTerminal(args) : pages[subject](args[0]));
 await browser.close();

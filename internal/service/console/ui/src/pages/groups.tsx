@@ -145,6 +145,11 @@ export function Group({ name }: { name: string }) {
   const query = queryLink(name);
   const actions = !query && (
     <>
+      {described.data?.[0].type === "share" && (
+        <a class="button primary" href={href(["groups", name, "queue"])}>
+          Open the queue
+        </a>
+      )}
       <IfPermitted action="reset">
         <a class="button" href={href(["groups", name, "reset"])}>
           Reset offsets

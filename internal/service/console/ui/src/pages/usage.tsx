@@ -9,7 +9,7 @@ import { Badge, type Column, ShellCommand, Show, Table } from "../ui";
 /** The JSON form of flow.Node. */
 export interface FlowNode {
   id: string;
-  kind: "topic" | "connector" | "producer" | "query" | "application" | "table" | "group" | "share group";
+  kind: "topic" | "connector" | "producer" | "query" | "application" | "table" | "delay" | "group" | "share group";
   name: string;
   detail?: string;
   group?: string;
@@ -48,6 +48,7 @@ export function pageOf({ id, kind, name, detail, group }: FlowNode): string | un
   const path = {
     topic: ["topics", name],
     table: ["topics", name, "table"],
+    delay: ["topics", name],
     connector: ["connectors", name],
     // A query that is known only by its group has the group in its ID. Like a push query, it has no page of its own.
     query: id === `query:${name}` && detail !== "push" ? ["sql", name] : ["sql"],

@@ -1,0 +1,320 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/base/backoff"
+	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/extension/delaytag"
+	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/kafka/fetch"
+)
+
+const (
+	queueEnableKey = "moldau.queue.enable"
+	// delaySuffix turns a topic's name into the conventional name of its delay topic.
+	delaySuffix = ".delayed"
+)
+
+// EnableDelays makes a topic a queue topic, and creates its delay topic unless that exists.
+func (cl *Client) EnableDelays(ctx context.Context, topic string) (_ []ChangedTopic, err error) {
+	defer convertError(&err)
+	name := topic + delaySuffix
+	req, settings, err := cl.requestLike(ctx, topic, name, Config{config.DelayTargetKey, &topic})
+	if err != nil {
+		return nil, err
+	}
+	if settings["diskless.enable"] == "true" || settings[config.DelayTargetKey] != "" {
+		return nil, withHint(fmt.Errorf("%s is a diskless topic or a delay topic, so it cannot be a target", topic),
+			"choose an ordinary topic")
+	}
+	switch existing, err := cl.settingsOf(ctx, kmsg.ConfigResourceTypeTopic, name); {
+	case errors.Is(err, kerr.UnknownTopicOrPartition):
+	case err != nil:
+		return nil, err
+	case existing[config.DelayTargetKey] != topic:
+		return nil, withHint(fmt.Errorf("topic %s exists, but is not a delay topic of %s", name, topic),
+			"delete it, or create a topic with another name and %s=%s", config.DelayTargetKey, topic)
+	}
+	if settings[queueEnableKey] != "true" {
+		_, err := cl.AlterConfigs(ctx, AlterConfigsRequest{
+			Resource: ConfigResource{kmsg.ConfigResourceTypeTopic, topic},
+			Changes:  []ConfigChange{{Key: queueEnableKey, Value: new("true")}},
+		})
+		if err != nil {
+			return nil, withoutResult(err)
+		}
+	}
+	created, err := cl.CreateTopics(ctx, req)
+	if err != nil {
+		return nil, withoutResult(err)
+	}
+	// The next command finds the delay topic only after a leader has reported it.
+	return created, cl.retryTransient(ctx, func(ctx context.Context) error {
+		if _, err := cl.FindDelayTopic(ctx, name); err != nil {
+			return errNoLeader()
+		}
+		return nil
+	})
+}
+
+// withoutResult turns a partial failure into its first error, for an operation that cannot continue after it.
+func withoutResult(err error) error {
+	if multi, ok := errors.AsType[*MultiError](err); ok {
+		return multi.Errs[0]
+	}
+	return err
+}
+
+// retryTransient repeats attempt after transient errors, until the request timeout has passed.
+func (cl *Client) retryTransient(ctx context.Context, attempt func(context.Context) error) error {
+	deadline := time.Now().Add(cl.opts.RequestTimeout)
+	return backoff.Policy{Min: 10 * time.Millisecond, Max: time.Second}.Retry(ctx,
+		func() error { return attempt(ctx) },
+		backoff.If(func(err error) bool { return fetch.IsTransient(err) && time.Now().Before(deadline) }))
+}
+
+// DelayTopic sums up the partitions of a delay topic. See delaytag.PartitionStatus for the fields.
+type DelayTopic struct {
+	Topic     string    `json:"topic"`
+	Target    string    `json:"target"`
+	Waiting   int64     `json:"waiting"`
+	Limit     int64     `json:"limit"`
+	Unindexed int64     `json:"unindexed"`
+	NextDue   time.Time `json:"nextDue,omitzero"`
+	OverdueMs int64     `json:"overdueMs"`
+	// Problems holds the distinct reasons why partitions deliver no records.
+	Problems []string `json:"problems"`
+	// Partitions holds the partitions whose leaders have responded.
+	Partitions []delaytag.PartitionStatus `json:"partitions"`
+}
+
+// ListDelayTopics returns the delay topics that have one of the names or deliver to one of them. Without names, it
+// returns all that the user may describe. Brokers that do not respond are partial failures.
+func (cl *Client) ListDelayTopics(ctx context.Context, names ...string) (_ []DelayTopic, err error) {
+	defer convertError(&err)
+	partitions, failed, err := cl.readDelayPartitions(ctx)
+	if err != nil {
+		return nil, err
+	}
+	topics, found := []DelayTopic{}, []string{}
+	for _, p := range partitions {
+		if len(names) > 0 && !slices.Contains(names, p.Topic) && !slices.Contains(names, p.Target) {
+			continue
+		}
+		if len(found) == 0 || found[len(found)-1] != p.Topic {
+			found = append(found, p.Topic)
+			topics = append(topics, DelayTopic{Topic: p.Topic, Target: p.Target, Problems: []string{}})
+		}
+		topics[len(topics)-1].add(p)
+	}
+	for _, name := range names {
+		if !slices.ContainsFunc(topics, func(t DelayTopic) bool { return t.Topic == name || t.Target == name }) {
+			return nil, cmp.Or(firstError(nil, failed), withHint(notFoundf("found no delay topic for %q", name),
+				"'moldau delayed enable %s' creates one; if it exists, it needs a leader and you need Describe on it",
+				strings.TrimSuffix(name, delaySuffix)))
+		}
+	}
+	if len(found) == 0 {
+		return topics, failed.partialError()
+	}
+	details, err := cl.kadm.ListTopicsWithInternal(ctx, found...)
+	failed.add(err, "describe the delay topics")
+	for i, t := range topics {
+		if all := len(details[t.Topic].Partitions); all > len(t.Partitions) {
+			topics[i].Problems = append(topics[i].Problems,
+				fmt.Sprintf("only %d of %d partitions have a leader that responds", len(t.Partitions), all))
+		}
+	}
+	return topics, failed.partialError()
+}
+
+// readDelayPartitions returns the sorted partitions of all delay topics.
+func (cl *Client) readDelayPartitions(ctx context.Context) ([]delaytag.PartitionStatus, failures, error) {
+	brokers, err := cl.kadm.ListBrokers(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, observeTimeout)
+	defer cancel()
+	results, errs := make([][]delaytag.PartitionStatus, len(brokers)), make([]error, len(brokers))
+	var wg sync.WaitGroup
+	for i, b := range brokers {
+		wg.Go(func() { results[i], errs[i] = callBroker(ctx, cl, b.NodeID, delaytag.Status, struct{}{}) })
+	}
+	wg.Wait()
+	var failed failures
+	for i, err := range errs {
+		if !errors.Is(err, storetag.ErrUnsupported) { // Such a broker has no delay topics.
+			failed.add(err, "delay topics of broker %d", brokers[i].NodeID)
+		}
+	}
+	compare := func(a, b delaytag.PartitionStatus) int {
+		return comparePartitions(a.Topic, b.Topic, a.Partition, b.Partition)
+	}
+	all := slices.Concat(results...)
+	slices.SortFunc(all, compare)
+	// Two brokers can report a partition during a change of its leader.
+	return slices.CompactFunc(all, func(a, b delaytag.PartitionStatus) bool { return compare(a, b) == 0 }), failed, nil
+}
+
+func (t *DelayTopic) add(p delaytag.PartitionStatus) {
+	t.Partitions = append(t.Partitions, p)
+	t.Waiting += p.Waiting
+	t.Limit += p.Limit
+	t.Unindexed += p.Unindexed
+	t.OverdueMs = max(t.OverdueMs, p.OverdueMs)
+	if t.NextDue.IsZero() || !p.NextDue.IsZero() && p.NextDue.Before(t.NextDue) {
+		t.NextDue = p.NextDue
+	}
+	if p.Problem != "" && !slices.Contains(t.Problems, p.Problem) {
+		t.Problems = append(t.Problems, p.Problem)
+	}
+}
+
+// FindDelayTopic returns the delay topic in which to schedule records for a topic, which may be a delay topic itself.
+func (cl *Client) FindDelayTopic(ctx context.Context, topic string) (_ DelayTopic, err error) {
+	defer convertError(&err)
+	topics, err := cl.ListDelayTopics(ctx, topic)
+	for _, t := range topics {
+		if t.Topic == topic || t.Topic == topic+delaySuffix || len(topics) == 1 && err == nil {
+			return t, nil
+		}
+	}
+	if err != nil {
+		return DelayTopic{}, withoutResult(err)
+	}
+	return DelayTopic{}, invalidf("%s has several delay topics: name one, such as %s", topic, topics[0].Topic)
+}
+
+// ListDelayedRequest selects waiting records.
+type ListDelayedRequest struct {
+	// Topic is a delay topic, or a target, which stands for all its delay topics.
+	Topic string
+	// Key, if not nil, selects the records with that key.
+	Key []byte
+	// Limit is the maximum number of records, and MaxSize that of the bytes of each key and value. 0 means no limit.
+	Limit, MaxSize int
+}
+
+// DelayedRecord is a record that waits in a delay topic.
+type DelayedRecord struct {
+	Topic     string    `json:"topic"`
+	Partition int32     `json:"partition"`
+	Offset    int64     `json:"offset"`
+	Target    string    `json:"target"`
+	Due       time.Time `json:"due"`
+	Key       *Content  `json:"key"`
+	Value     *Content  `json:"value"`
+}
+
+// ListDelayed returns the waiting records that are due first, in that order. It needs Read on the delay topic. It looks
+// for a key in all partitions, because the partitioners of clients differ.
+func (cl *Client) ListDelayed(ctx context.Context, req ListDelayedRequest) (_ []DelayedRecord, err error) {
+	defer convertError(&err)
+	topics, err := cl.ListDelayTopics(ctx, req.Topic)
+	if err != nil {
+		return nil, withoutResult(err)
+	}
+	records := []DelayedRecord{}
+	for _, t := range topics {
+		described, err := client.DescribeTopic(ctx, cl.kgo, t.Topic, false)
+		if err != nil {
+			return nil, err
+		}
+		for _, p := range described.Partitions {
+			args := delaytag.ListArgs{Topic: t.Topic, Partition: p.Partition, Key: req.Key}
+			args.Limit = cmp.Or(req.Limit, delayedPageRecords)
+			for n, hasMore := 0, true; hasMore; {
+				page, err := cl.readDelayedPage(ctx, p.Leader, args)
+				if err != nil {
+					return nil, fmt.Errorf("list the records in %s-%d: %w", t.Topic, p.Partition, err)
+				}
+				for _, r := range page.Records {
+					records = append(records, DelayedRecord{
+						t.Topic, p.Partition, r.Offset, t.Target, r.Due,
+						newContent(r.Key, req.MaxSize), newContent(r.Value, req.MaxSize),
+					})
+				}
+				n, args.Cursor = n+len(page.Records), page.Next
+				hasMore = page.Next != nil && (req.Limit == 0 || n < req.Limit)
+			}
+			slices.SortStableFunc(records, func(a, b DelayedRecord) int { return a.Due.Compare(b.Due) })
+			if req.Limit > 0 {
+				records = records[:min(len(records), req.Limit)]
+			}
+		}
+	}
+	return records, nil
+}
+
+const delayedPageRecords = 1000
+
+func (cl *Client) readDelayedPage(
+	ctx context.Context, leader int32, args delaytag.ListArgs,
+) (page delaytag.Page, _ error) {
+	err := cl.retryTransient(ctx, func(ctx context.Context) error {
+		err := errNoLeader()
+		if leader >= 0 {
+			page, err = callBroker(ctx, cl, leader, delaytag.List, args)
+		}
+		if fetch.IsTransient(err) {
+			details, _ := cl.kadm.ListTopicsWithInternal(ctx, args.Topic)
+			if p, ok := details[args.Topic].Partitions[args.Partition]; ok {
+				leader = p.Leader
+			}
+		}
+		return err
+	})
+	return page, err
+}
+
+// CancelDelayed cancels the waiting records with a key, and returns them. The error is ErrNotFound if there is none. A
+// record that became due before its cancellation was written is a partial failure. The user needs Read and Write on the
+// delay topic, and Write on its target.
+func (cl *Client) CancelDelayed(ctx context.Context, topic string, key []byte) (_ []DelayedRecord, err error) {
+	defer convertError(&err)
+	key = nonNil(key)
+	records, err := cl.ListDelayed(ctx, ListDelayedRequest{Topic: topic, Key: key})
+	if err != nil {
+		return nil, err
+	}
+	if len(records) == 0 {
+		return nil, withHint(notFoundf("no record with the key %.100q is waiting, so nothing was canceled", key),
+			"it may have been delivered; 'moldau delayed list %s' lists the waiting records", topic)
+	}
+	producer, err := cl.newProducer()
+	if err != nil {
+		return nil, err
+	}
+	defer producer.Close()
+	var tombstones []*kgo.Record
+	for _, r := range records {
+		tombstones = append(tombstones, &kgo.Record{Topic: r.Topic, Partition: r.Partition, Key: key})
+	}
+	ctx, cancel := context.WithTimeout(ctx, cl.opts.RequestTimeout)
+	defer cancel()
+	if err := client.ProduceAll(ctx, producer, tombstones); err != nil {
+		return nil, fmt.Errorf("write to %s for %s: %w", records[0].Topic, records[0].Target, err)
+	}
+	var failed failures
+	for _, r := range records {
+		if !r.Due.After(cl.opts.Now()) {
+			failed.add(errors.New("the record was already due, and may still reach its target"),
+				"cancel %s-%d@%d", r.Topic, r.Partition, r.Offset)
+		}
+	}
+	return records, failed.partialError()
+}

@@ -1,0 +1,167 @@
+package admin
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"unicode/utf8"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/client/lag"
+)
+
+// QueueStatus counts the records of a share group by state. A nil count is unknown.
+type QueueStatus struct {
+	Group  string   `json:"group"`
+	Topics []string `json:"topics"`
+	// Waiting records can be delivered now, InFlight records are locked by a member, and Retrying records wait for the
+	// end of a back-off. Their sum is the group's lag.
+	Waiting  int64 `json:"waiting"`
+	InFlight int64 `json:"inFlight"`
+	Retrying int64 `json:"retrying"`
+	// Scheduled counts the records in DelayTopics, which deliver to the group's topics.
+	Scheduled   *int64       `json:"scheduled"`
+	DelayTopics []DelayTopic `json:"delayTopics"`
+	// Expired counts the records that the group has ever skipped because they had expired.
+	Expired *int64 `json:"expired"`
+	// OldestAgeMs is the age of the oldest record that counts toward the lag.
+	OldestAgeMs int64 `json:"oldestAgeMs"`
+}
+
+// DescribeQueue returns the status of a share group. It needs Describe on the group and Read on its topics. Partitions
+// that are missing from the counts are partial failures. ListDeadLetters counts the dead letters.
+func (cl *Client) DescribeQueue(ctx context.Context, group string) (_ *QueueStatus, err error) {
+	defer convertError(&err)
+	g, err := cl.findShareGroup(ctx, group)
+	if err != nil {
+		return nil, err
+	}
+	o, err := cl.observe(ctx, g)
+	if err != nil {
+		return nil, err
+	}
+	q := &QueueStatus{
+		Group: group, Topics: nonNil(sortedKeys(o.partitions)), DelayTopics: []DelayTopic{},
+		OldestAgeMs: lag.Explain(&o.Group, lag.DefaultTolerance).TimeLagMs,
+	}
+	var failed failures
+	var expired, scheduled int64
+	q.Expired, q.Scheduled = &expired, &scheduled
+	for _, p := range o.Partitions {
+		unread := max(0, p.HighWatermark-p.Unread)
+		switch {
+		case p.Problem != "":
+			failed.add(errors.New(p.Problem), "the counts omit %s-%d", p.Topic, p.Index)
+		case p.Queue != nil:
+			q.Waiting += max(0, min(unread, p.Queue.Lag)-p.Queue.Acquired-p.Queue.Retrying)
+			q.InFlight += p.Queue.Acquired
+			q.Retrying += p.Queue.Retrying
+			expired += p.Queue.ExpiredRecords
+		default: // The leader loads the group's state at the next fetch.
+			q.Waiting += min(unread, *p.StoredLag)
+			if p.Committed > 0 {
+				q.Expired = nil
+			}
+		}
+	}
+	delays, err := cl.ListDelayTopics(ctx)
+	if err != nil {
+		q.Scheduled = nil
+		failed.add(err, "count the scheduled records")
+	}
+	for _, d := range delays {
+		if slices.Contains(q.Topics, d.Target) {
+			q.DelayTopics = append(q.DelayTopics, d)
+			scheduled += d.Waiting
+		}
+	}
+	return q, failed.partialError()
+}
+
+func (cl *Client) findShareGroup(ctx context.Context, name string) (*client.Group, error) {
+	groups, failed, err := cl.selectGroups(ctx, GroupSelection{Selection{Names: []string{name}}, client.ShareGroup})
+	if err = firstError(err, failed); err != nil {
+		return nil, err
+	}
+	return groups[0], nil
+}
+
+// settingsOf returns the effective settings of a resource.
+func (cl *Client) settingsOf(
+	ctx context.Context, kind kmsg.ConfigResourceType, name string,
+) (map[string]string, error) {
+	r := ConfigResource{kind, name}
+	described, rejected, err := cl.sendDescribeConfigs(ctx, new(kmsg.DescribeConfigsRequest), nil, []ConfigResource{r})
+	var failed failures
+	failed.add(cmp.Or(err, rejected[r]), "describe the settings of %s", r)
+	return configValues(described[r]), firstError(nil, failed)
+}
+
+// requestLike returns a request for a topic with the partition count, the durability and the size limit of model. It
+// also returns all settings of model.
+func (cl *Client) requestLike(
+	ctx context.Context, model, name string, configs ...Config,
+) (req CreateTopicsRequest, settings map[string]string, err error) {
+	if err := cl.checkResourceExists(ctx, ConfigResource{kmsg.ConfigResourceTypeTopic, model}); err != nil {
+		return req, nil, err
+	}
+	t, err := client.DescribeTopic(ctx, cl.kgo, model, false)
+	if err != nil || len(t.Partitions) == 0 {
+		return req, nil, cmp.Or(err, errNoLeader())
+	}
+	replicas := len(t.Partitions[0].Replicas)
+	for _, p := range t.Partitions {
+		replicas = min(replicas, len(p.Replicas)) // A partition has additional replicas while it moves.
+	}
+	settings, err = cl.settingsOf(ctx, kmsg.ConfigResourceTypeTopic, model)
+	for _, key := range []string{minISR, "max.message.bytes", "remote.storage.enable"} {
+		if value, ok := settings[key]; ok {
+			configs = append(configs, Config{key, &value})
+		}
+	}
+	return CreateTopicsRequest{
+		Names: []string{name}, Partitions: int32(len(t.Partitions)), ReplicationFactor: int16(replicas),
+		Configs: configs, IfNotExists: true,
+	}, settings, err
+}
+
+// newProducer returns a client that writes each record to the partition that the record names.
+func (cl *Client) newProducer(opts ...kgo.Opt) (*kgo.Client, error) {
+	if cl.opts.NewClient == nil {
+		return nil, invalidf("the operation writes records, and needs Options.NewClient")
+	}
+	return cl.opts.NewClient(append(opts, kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
+}
+
+// Content is the key or the value of a listed record. A nil *Content stands for null.
+type Content struct {
+	// Text holds valid UTF-8, and Base64 any other bytes.
+	Text   string `json:"text"`
+	Base64 []byte `json:"base64,omitempty"`
+	// IsTruncated reports whether the content exceeds the size that the request allows.
+	IsTruncated bool `json:"truncated,omitempty"`
+	// IsMasked reports whether the console hides the content.
+	IsMasked bool `json:"masked,omitempty"`
+}
+
+// newContent copies data, or its first maxSize bytes if maxSize is positive.
+func newContent(data []byte, maxSize int) *Content {
+	if data == nil {
+		return nil
+	}
+	isText, c := utf8.Valid(data), &Content{IsTruncated: maxSize > 0 && len(data) > maxSize}
+	if c.IsTruncated {
+		data = data[:maxSize]
+	}
+	if isText {
+		c.Text = string(bytes.ToValidUTF8(data, nil))
+	} else {
+		c.Base64 = bytes.Clone(data)
+	}
+	return c
+}

@@ -1,0 +1,26 @@
+package doctor
+
+import (
+	"moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/kafka/extension/delaytag"
+)
+
+func delayScenarios() []scenario {
+	with := func(d admin.DelayTopic) func(*Facts) {
+		return func(f *Facts) { f.Delays.Value = []admin.DelayTopic{d} }
+	}
+	jumped := []delaytag.PartitionStatus{{ClockOffsetMs: -3_600_000}}
+	return []scenario{
+		{"a busy delay topic", with(admin.DelayTopic{Waiting: 9, OverdueMs: 900}), "", ""},
+		{"late deliveries", with(admin.DelayTopic{OverdueMs: 120_000}), "delays critical", "late by 2m"},
+		{"a missing target", with(admin.DelayTopic{Problems: []string{"no target"}}), "delays critical", "no target"},
+		{"a clock jump", with(admin.DelayTopic{Partitions: jumped}), "delays warning", "by 1h"},
+		{"a delay topic without backups", func(f *Facts) {
+			delayed := f.Topics[0]
+			delayed.Name, delayed.Settings = "later", new(*delayed.Settings)
+			f.Topics[0].Settings.Tiered = true
+			f.Topics = append(f.Topics, delayed)
+			with(admin.DelayTopic{Topic: "later", Target: f.Topics[0].Name})(f)
+		}, "delays warning", "later"},
+	}
+}

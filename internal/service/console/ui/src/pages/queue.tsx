@@ -1,0 +1,234 @@
+import { useState } from "preact/hooks";
+import { type Long, request } from "../api";
+import { command, commandURL, useCommand } from "../command";
+import { Action, ActionLink, Field, type Values } from "../form";
+import { count, duration, none, number, time } from "../format";
+import { useActionDenial } from "../permissions";
+import { recordLink } from "../record";
+import { href, hrefWith, route } from "../route";
+import { Badge, type Column, Facts, Link, Page, Problem, Search, ShellCommand, Show, Table } from "../ui";
+
+interface DelayTopic {
+  topic: string;
+  waiting: Long;
+  problems: string[];
+}
+
+interface Status {
+  waiting: Long;
+  inFlight: Long;
+  retrying: Long;
+  scheduled: Long | null;
+  expired: Long | null;
+  oldestAgeMs: number;
+  delayTopics: DelayTopic[];
+}
+
+type Content = { text: string; base64?: string; truncated?: boolean; masked?: boolean } | null;
+
+interface Letter {
+  id: string;
+  time: string;
+  reason: string;
+  deliveries: number;
+  source: { topic: string; partition: number; offset: Long };
+  status: string;
+  key: Content;
+  value: Content;
+}
+
+interface Letters {
+  topic: string;
+  dead: number;
+  redriven: number;
+  sources: string[];
+  letters: Letter[];
+  omitted: number;
+}
+
+/** The server reads the whole dead-letter topic for each refresh. */
+const lettersRefreshMs = 20_000;
+
+const preview = (c: Content) =>
+  !c ? (
+    none
+  ) : c.text ? (
+    <code class="preview short" title={c.text}>
+      {c.text + (c.truncated ? "…" : "")}
+    </code>
+  ) : (
+    <i>{c.masked ? "masked" : c.base64 ? "binary" : "empty"}</i>
+  );
+
+export function Queue({ group }: { group: string }) {
+  const statusCommand = command("share status", [group]);
+  const status = useCommand<Status>(statusCommand);
+  const listCommand = command("share dead-letters", [group], { all: !!route().query.all });
+  const letters = useCommand<Letters>(listCommand, lettersRefreshMs);
+  const delayTopics = status.data?.delayTopics ?? [];
+  return (
+    <Page title={`Queue of ${group}`} up={[group, href(["groups", group])]}>
+      <Show of={status}>
+        {(s) => (
+          <Facts
+            of={{
+              Waiting: number(s.waiting),
+              "In flight": number(s.inFlight),
+              Retrying: number(s.retrying),
+              Scheduled: number(s.scheduled),
+              Expired: number(s.expired),
+              Dead: number(letters.data?.dead),
+              "Oldest record": s.oldestAgeMs ? duration(s.oldestAgeMs) : none,
+            }}
+          />
+        )}
+      </Show>
+      <h2>Dead letters</h2>
+      <Show of={letters}>{(list) => <DeadLetters group={group} list={list} />}</Show>
+      {delayTopics.length > 0 && (
+        <div class="row">
+          <h2 class="grow">Scheduled records</h2>
+          <Search label="Find by exact key" />
+        </div>
+      )}
+      {delayTopics.map((d) => (
+        <Scheduled key={d.topic} of={d} />
+      ))}
+      <ShellCommand of={statusCommand} />
+    </Page>
+  );
+}
+
+function DeadLetters({ group, list }: { group: string; list: Letters }) {
+  const [checked, setChecked] = useState<string[]>([]);
+  const { path, query } = route();
+  const mayRedrive = useActionDenial("redrive", path) === "";
+  const toggle = (id: string) => setChecked(checked.includes(id) ? checked.filter((c) => c !== id) : [...checked, id]);
+  // The selection is part of the form's URL, so it cannot change while the form is open.
+  const redriveCommand = ({ reason }: Values) =>
+    command("share redrive", [group], query.on ? { id: query.on } : { reason, all: !reason });
+  const redrive = async (values: Values) => {
+    type Response = { result: { redriven: number; skipped: number }; problem?: string };
+    const { result, problem } = await request<Response>(commandURL(redriveCommand(values)), "POST", {});
+    const outcome = `${number(result.redriven)} redriven, ${number(result.skipped)} already sent`;
+    if (problem) throw new Error(`${outcome}\n${problem}`);
+    setChecked([]);
+    return outcome;
+  };
+  const columns: Column<Letter>[] = [
+    [
+      "ID",
+      (l) =>
+        mayRedrive && l.status !== "redriven" ? (
+          <label class="check">
+            <input type="checkbox" checked={checked.includes(l.id)} onChange={() => toggle(l.id)} />
+            {l.id}
+          </label>
+        ) : (
+          l.id
+        ),
+    ],
+    ["Time", (l) => time(l.time)],
+    ["Reason", (l) => l.reason],
+    [">Deliveries", (l) => l.deliveries],
+    [
+      "Source",
+      ({ source: s }) => (
+        <a href={recordLink(s.topic, s.partition, s.offset)}>{`${s.topic}-${s.partition}@${s.offset}`}</a>
+      ),
+    ],
+    ["Key", (l) => preview(l.key)],
+    ["Value", (l) => (l.key || l.value ? preview(l.value) : <i>not copied</i>)],
+    ["Status", (l) => <Badge tone={l.status === "redriven" ? "good" : "warn"}>{l.status}</Badge>],
+  ];
+  return (
+    <>
+      <div class="row">
+        <span class="muted grow">
+          {number(list.dead)} dead and {number(list.redriven)} redriven in {list.topic}.
+          {list.omitted > 0 && ` The list omits ${count(list.omitted, "older letter")}.`}
+        </span>
+        <a class="button quiet" href={hrefWith({ all: query.all ? "" : "true" })}>
+          {query.all ? "Hide" : "Show"} redriven letters
+        </a>
+        {checked.length > 0 && (
+          <ActionLink action="redrive" on={checked.join()}>
+            Redrive {checked.length} selected
+          </ActionLink>
+        )}
+        {list.dead > 0 && <ActionLink action="redrive">Redrive all</ActionLink>}
+      </div>
+      <Action name="redrive" title="Redrive dead letters" submit="Redrive" command={redriveCommand} perform={redrive}>
+        <p>
+          Each record is appended to its topic once. Every group that reads{" "}
+          {list.sources.join(" or ") || "the topic"} receives it again.
+        </p>
+        {!query.on && (
+          <Field
+            label="Reason"
+            name="reason"
+            options={{ "": "any", rejected: "rejected", "delivery-limit": "delivery-limit", expired: "expired" }}
+          />
+        )}
+      </Action>
+      <Table label="Dead letters" rows={list.letters.toReversed()} id={(l) => l.id} columns={columns} />
+    </>
+  );
+}
+
+function Scheduled({ of: { topic, waiting, problems } }: { of: DelayTopic }) {
+  const { q, on = "" } = route().query;
+  type Row = { due: string; key: Content; value: Content };
+  const records = useCommand<Row[]>(command("delayed list", [topic], { key: q }));
+  // The item of the action is "TOPIC FLAG KEY".
+  const [onTopic, flag, ...words] = on.split(" ");
+  const keyFlag = flag === "key" ? flag : "key-base64";
+  const cancelLink = ({ key }: Row) =>
+    key &&
+    !key.truncated &&
+    (key.text || key.base64) && (
+      <ActionLink
+        action="cancel"
+        on={`${topic} ${key.text ? `key ${key.text}` : `key-base64 ${key.base64}`}`}
+        class="button quiet"
+        label={`Cancel ${key.text || key.base64}`}
+      >
+        Cancel
+      </ActionLink>
+    );
+  return (
+    <>
+      <Problem text={problems.join("\n")} />
+      {onTopic === topic && (
+        <Action
+          name="cancel"
+          title="Cancel the delivery"
+          command={() => command("delayed cancel", [topic], { [keyFlag]: words.join(" ") })}
+        >
+          <p>No group receives the waiting record with this key. This cannot be undone.</p>
+        </Action>
+      )}
+      <Show of={records}>
+        {(rows) => (
+          <>
+            <Table
+              label={`Records in ${topic}`}
+              rows={rows}
+              empty={`No ${q ? "record with this key" : "record"} is waiting in ${topic}.`}
+              columns={[
+                ["Due", (r) => time(r.due)],
+                ["Delay topic", () => <Link to="topics" name={topic} />],
+                ["Key", (r) => preview(r.key)],
+                ["Value", (r) => preview(r.value)],
+                [">Action", cancelLink],
+              ]}
+            />
+            {!q && rows.length > 0 && +waiting > rows.length && (
+              <p class="muted">These are the first of {count(waiting, "record")}.</p>
+            )}
+          </>
+        )}
+      </Show>
+    </>
+  );
+}
