@@ -62,7 +62,7 @@ func (cl *Client) DescribeQueue(ctx context.Context, group string) (_ *QueueStat
 			q.InFlight += p.Queue.Acquired
 			q.Retrying += p.Queue.Retrying
 			expired += p.Queue.ExpiredRecords
-		default: // The leader loads the group's state at the next fetch.
+		default: // The leader has not reported the group's state.
 			q.Waiting += min(unread, *p.StoredLag)
 			if p.Committed > 0 {
 				q.Expired = nil
