@@ -30,6 +30,7 @@ func TestDashboardAndAlertsUseMetricsThatExist(t *testing.T) {
 		"group.share.heartbeat.interval.ms=100", "group.share.min.heartbeat.interval.ms=100",
 		"rlmm.config.remote.log.metadata.topic.num.partitions=1")...)
 	n.createTopic("events", 1, offloadedTopic("iceberg.enable", "true"))
+	n.createTopic("later", 1, map[string]*string{"moldau.delay.target": new("events")})
 	n.produce("events", 0, 10_000, smallBatches()...)
 	n.awaitOffloaded("events")
 	n.consume("events", 10_000)

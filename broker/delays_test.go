@@ -39,7 +39,8 @@ func withDelayTopic(t *testing.T, test func(*testing.T, *delayFixture)) {
 		f.cfg = nodehooks.With(Config{Overrides: securedSettings("log.dirs=/data", "moldau.http.listener=",
 			"transaction.state.log.num.partitions=1", "log.cleaner.backoff.ms=1000", "log.retention.ms=600000")},
 			nodehooks.Hooks{
-				FS: memfs.New(), SystemClock: func() time.Time { return time.Now().Add(time.Duration(f.clockError.Load())) },
+				FS:          memfs.New(),
+				SystemClock: func() time.Time { return time.Now().Add(time.Duration(f.clockError.Load())) },
 			})
 		f.useVirtualNetwork()
 		f.start()
@@ -137,7 +138,8 @@ func TestDelayedRecordsCanBeListedReplacedAndCanceled(t *testing.T) {
 		var listed []string
 		for args := (delaytag.ListArgs{Topic: "later", Limit: 2}); len(listed) == 0 || args.Cursor != nil; {
 			page := must.Get(callAs(f, f.root, delaytag.List, args))
-			listed, args.Cursor = append(listed, fmt.Sprint(len(page.Records), string(page.Records[0].Value))), page.Next
+			listed = append(listed, fmt.Sprint(len(page.Records), string(page.Records[0].Value)))
+			args.Cursor = page.Next
 		}
 		if s := f.status(); fmt.Sprint(listed, s.Waiting, s.Replaced, s.Canceled) != "[2x 1new] 3 1 1" {
 			t.Errorf("listed %v with the status %+v", listed, s)
@@ -150,14 +152,16 @@ func TestDelayedRecordsCanBeListedReplacedAndCanceled(t *testing.T) {
 
 func TestDelayedRecordsSurviveCompactionAndMonthsOfDowntime(t *testing.T) {
 	withDelayTopic(t, func(t *testing.T, f *delayFixture) {
-		must.OK(t, errors.Join(f.alter("later", "max.compaction.lag.ms=1000"), f.alter("later", "delete.retention.ms=0")))
+		must.OK(t, errors.Join(f.alter("later", "max.compaction.lag.ms=1000"),
+			f.alter("later", "delete.retention.ms=0")))
 		f.send("later - keyless deliver-after=90d", "later a 1 deliver-after=0", "later - 2 deliver-after=0")
 		f.wantAfter(time.Second, "1 2")
 		f.send("later a keyed deliver-after=91d")
 		time.Sleep(5 * time.Second)
 		f.send("later unused -") // Tombstones are removed by the next compaction.
 		f.wantAfter(5*time.Second, "1 2")
-		if got := fmt.Sprint(f.stored("later")); strings.Count(got, "+deliver") != 2 || strings.Contains(got, "receipt") {
+		got := fmt.Sprint(f.stored("later"))
+		if strings.Count(got, "+deliver") != 2 || strings.Contains(got, "receipt") {
 			t.Errorf("after compaction, the delay topic has %q", got)
 		}
 		f.root.Close()
@@ -209,9 +213,11 @@ func TestInvalidDelayedRecordsAndSettingsAreRejected(t *testing.T) {
 		for _, line := range []string{
 			"later k no-header", "later k v deliver-at=tomorrow", "later k v deliver-at=1803891600",
 			"later k v deliver-after=-1", "later k v deliver-after=1803891600000",
-			"later k v deliver-after=1 deliver-after=2", "later k v deliver-after=1 expires-at=", "later k - deliver-after=1",
+			"later k v deliver-after=1 deliver-after=2", "later k v deliver-after=1 expires-at=",
+			"later k - deliver-after=1",
 			"later - -", "later - keyless deliver-after=1", "later __delay.outbox -", "later k - __delay.receipt=0",
-			"later k " + strings.Repeat("v", 2000) + " deliver-after=1", "jobs k v deliver-after=1", "jobs k v expires-at=soon",
+			"later k " + strings.Repeat("v", 2000) + " deliver-after=1",
+			"jobs k v deliver-after=1", "jobs k v expires-at=soon",
 		} {
 			if err := f.try(f.root, line); !errors.Is(err, kerr.InvalidRecord) {
 				t.Errorf("%.50s: got %v, want INVALID_RECORD", line, err)
@@ -223,7 +229,8 @@ func TestInvalidDelayedRecordsAndSettingsAreRejected(t *testing.T) {
 		for _, setting := range []string{"moldau.delay.target=plain", "moldau.delay.target=", "cleanup.policy=delete"} {
 			f.wantError(f.alter("later", setting), kerr.InvalidConfig)
 		}
-		f.wantError(must.Get(kadm.NewClient(f.root).UpdatePartitions(t.Context(), 2, "later")).Error(), kerr.PolicyViolation)
+		f.wantError(must.Get(kadm.NewClient(f.root).UpdatePartitions(t.Context(), 2, "later")).Error(),
+			kerr.PolicyViolation)
 		must.OK(t, f.alter("jobs", "confluent.value.schema.validation=true"))
 		f.wantError(f.try(f.root, "later k no-schema deliver-after=0"), kerr.InvalidRecord)
 	})

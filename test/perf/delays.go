@@ -118,7 +118,8 @@ type delayedQueue struct{ *kgo.Client }
 func newDelayedQueue(ctx context.Context, b *broker, replicas int16) (delayedQueue, error) {
 	const target, source = "due", "due.delayed"
 	if err := b.withAdmin(func(admin *kadm.Client) error {
-		_, targetErr := admin.CreateTopic(ctx, 3, replicas, map[string]*string{"moldau.queue.enable": new("true")}, target)
+		_, targetErr := admin.CreateTopic(ctx, 3, replicas,
+			map[string]*string{"moldau.queue.enable": new("true")}, target)
 		_, sourceErr := admin.CreateTopic(ctx, 3, replicas,
 			map[string]*string{"moldau.delay.target": new(target), "moldau.delay.max.records": new("20000000")}, source)
 		return errors.Join(targetErr, sourceErr)

@@ -100,7 +100,8 @@ func (s *Service) Admit(r *replica.Replica, b record.Batch) (appendMs int64, _ [
 		return 0, nil, kerr.NotLeaderForPartition
 	}
 	if b.Count() > maxBatchRecords {
-		return 0, nil, kafka.Errorf(kerr.MessageTooLarge, "a batch in a delay topic has at most %d records", maxBatchRecords)
+		return 0, nil, kafka.Errorf(kerr.MessageTooLarge,
+			"a batch in a delay topic has at most %d records", maxBatchRecords)
 	}
 	source := r.Log().Config()
 	target, _, targetErr := s.targetOf(source.Queue.DelayTarget)
@@ -115,7 +116,8 @@ func (s *Service) Admit(r *replica.Replica, b record.Batch) (appendMs int64, _ [
 		return 0, bad, err
 	}
 	// The retry of a batch that is already in the log must not be told that its records were rejected.
-	if next, _ := r.Log().NextSequence(b.ProducerID(), b.ProducerEpoch()); !b.HasProducerID() || b.BaseSequence() >= next {
+	next, _ := r.Log().NextSequence(b.ProducerID(), b.ProducerEpoch())
+	if !b.HasProducerID() || b.BaseSequence() >= next {
 		if targetErr != nil {
 			return 0, nil, kafka.Errorf(kerr.PolicyViolation, "%v", targetErr)
 		}
@@ -143,7 +145,8 @@ func checkDelayed(r *record.Record, t queueheader.Times, source, target *config.
 	size = schedule.DeliverySize(size, 1)
 	switch _, isReceipt := queueheader.ParseReceipt(r); {
 	case isReceipt || string(r.Key) == schedule.OutboxKey:
-		return fmt.Errorf("only brokers may write the key %s and the header %s", schedule.OutboxKey, queueheader.Receipt)
+		return fmt.Errorf("only brokers may write the key %s and the header %s",
+			schedule.OutboxKey, queueheader.Receipt)
 	case r.Value == nil && (t.Due != 0 || r.Key == nil):
 		return errors.New("a null value cancels a waiting record, so it needs a key, and cannot be delayed itself")
 	case r.Value == nil:
@@ -161,18 +164,31 @@ func checkDelayed(r *record.Record, t queueheader.Times, source, target *config.
 
 // checkRoom returns an error if n more records would exceed the partition's limit.
 func (s *Service) checkRoom(r *replica.Replica, n int64) error {
-	var at schedule.Position
-	if p := s.partitionOf(r); p != nil {
-		at = *p.position.Load()
-	}
+	at := s.positionOf(r)
 	unindexed := int64(r.Log().LogEndOffset() - at.Next)
 	switch limit := s.limit(r); {
 	case at.Waiting+n-unindexed > limit || n > limit:
-		return kafka.Errorf(kerr.PolicyViolation, "%v has %d waiting records, and %d more would exceed its limit of %d: "+
-			"cancel records, or raise moldau.delay.max.records", r.TopicPartition(), at.Waiting, n, limit)
+		return kafka.Errorf(kerr.PolicyViolation,
+			"%v has %d waiting records, and %d more would exceed its limit of %d: "+
+				"cancel records, or raise moldau.delay.max.records", r.TopicPartition(), at.Waiting, n, limit)
 	case at.Waiting+n+unindexed > limit:
 		return kafka.Errorf(kerr.NotEnoughReplicas,
 			"%v may have reached moldau.delay.max.records, and is still counting its records", r.TopicPartition())
 	}
 	return nil
+}
+
+// Throttle returns the time for which a producer must pause, so that the index keeps up. The leader delivers nothing
+// before it has read its log, so a bulk load would otherwise make due records late by minutes.
+func (s *Service) Throttle(r *replica.Replica) time.Duration {
+	const tolerated, perOffset, longest = 10_000, 20 * time.Microsecond, 2 * time.Second
+	backlog := max(0, r.Log().LastStableOffset()-s.positionOf(r).Next-tolerated)
+	return min(time.Duration(backlog)*perOffset, longest)
+}
+
+func (s *Service) positionOf(r *replica.Replica) schedule.Position {
+	if p := s.partitionOf(r); p != nil {
+		return *p.position.Load()
+	}
+	return schedule.Position{}
 }

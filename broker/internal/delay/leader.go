@@ -118,7 +118,9 @@ func (l *leader) fillOutbox(last *schedule.Outbox, now time.Time) error {
 	maxBytes := min(maxOutboxBytes, maxDeliveryBytes(l.replica.Log().Config(), target))
 	var batch record.Batch
 	var isFull bool
-	err = l.view(func(s *schedule.Schedule) { batch, isFull = s.Take(now.UnixMilli(), partition, l.producer, maxBytes) })
+	err = l.view(func(s *schedule.Schedule) {
+		batch, isFull = s.Take(now.UnixMilli(), partition, l.producer, maxBytes)
+	})
 	if err != nil {
 		return err
 	}
@@ -177,7 +179,9 @@ func (l *leader) restart(o schedule.Outbox, result DeliveryResult) error {
 }
 
 // Deliver is the call with which the leader of a delay topic writes to the leader of the target.
-var Deliver = storetag.Method[Delivery, DeliveryResult]{Name: "delay.deliver", Permission: kmsg.ACLOperationClusterAction}
+var Deliver = storetag.Method[Delivery, DeliveryResult]{
+	Name: "delay.deliver", Permission: kmsg.ACLOperationClusterAction,
+}
 
 // Delivery is an outbox on its way to a target. Batch is empty if Count is 0.
 type Delivery struct {

@@ -61,7 +61,8 @@ func (p *partition) run() {
 		_ = retryPolicy.Retry(p.ctx, l.step, func(err error, _ int) bool { // It fails only if p.ctx is done.
 			if time.Since(began) >= problemDelay && p.ctx.Err() == nil && p.problem.Swap(new(err.Error())) == nil {
 				p.opts.Logger.Warn("A replica of a delay topic makes no progress", "partition", p.name.String(),
-					"target", p.target, "error", err, "hint", "fix the cause in the error field; the records keep waiting")
+					"target", p.target, "error", err,
+					"hint", "fix the cause in the error field; the records keep waiting")
 			}
 			return true
 		})
@@ -135,6 +136,8 @@ func (p *partition) status() delaytag.PartitionStatus {
 	})
 	if problem := p.problem.Load(); problem != nil {
 		status.Problem = *problem
+	} else if _, _, err := p.targetOf(p.target); err != nil {
+		status.Problem = err.Error()
 	}
 	return status
 }

@@ -252,9 +252,10 @@ func (s *Service) compareClocks(ctx context.Context) {
 		calls.Wait()
 		offset := s.ClockOffset()
 		if offset.Abs() > steadyclock.Tolerance && !wasOff {
-			s.opts.Logger.Warn("The system clock has jumped or differs from other brokers, so delayed records may be late",
+			s.opts.Logger.Warn("The system clock has jumped or differs from other brokers",
 				"offset", offset.Round(time.Second).String(),
-				"hint", "correct the clock; if it is right, restart the brokers that started with a wrong time")
+				"hint", "delayed records may be late: correct the clock, or, if it is right, "+
+					"restart the brokers that started with a wrong time")
 		}
 		wasOff = offset.Abs() > steadyclock.Tolerance
 		_ = backoff.Policy{Min: 50 * time.Millisecond, Max: clockInterval}.Wait(ctx, retry) // The loop checks ctx.

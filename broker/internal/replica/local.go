@@ -42,7 +42,8 @@ func (r *Replica) AppendInEpoch(batch record.Batch, epoch kafka.LeaderEpoch) err
 func (r *Replica) ReadStable(from, upTo kafka.Offset, maxBytes int) (f FetchResult, err error) {
 	f.Records, err = r.Log().ReadVerified(from, maxBytes, upTo, true)
 	if errors.Is(err, storage.ErrOffloaded) {
-		err = r.readOffloaded(&f, RemoteRead{From: from, UpTo: upTo, MaxBytes: maxBytes, MinOne: true, WithAborted: true})
+		err = r.readOffloaded(&f,
+			RemoteRead{From: from, UpTo: upTo, MaxBytes: maxBytes, MinOne: true, WithAborted: true})
 	} else if err == nil {
 		err = r.addAborted(&f, &f.Records, from, true)
 	}

@@ -13,7 +13,6 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/share/sharepartition"
-	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 )
@@ -303,20 +302,5 @@ func (b *dlqWriter) appendLocal(tp kafka.TopicPartition, batch record.Batch, tim
 	if err != nil {
 		return err
 	}
-	var appends replica.Appends
-	appended, err := appends.Append(r, batch, replica.AcksAll, producerstate.Append{Origin: record.Client})
-	appends.Done()
-	if err != nil {
-		return err
-	}
-	replicated := newSignal()
-	b.opts.Replicas.Await([]replica.Appended{appended}, timeout, func(bool) { replicated.notify() })
-	select {
-	case <-replicated:
-	case <-b.ctx.Done():
-	}
-	if acknowledged, err := appended.Acknowledged(); acknowledged {
-		return err
-	}
-	return kerr.RequestTimedOut
+	return r.Produce(b.ctx, batch, timeout)
 }

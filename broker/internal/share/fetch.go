@@ -252,28 +252,12 @@ func yieldBatches(
 ) (seen []segment.Extent, _ error) {
 	err := got.Records.ReadExtents(expiry != nil, func(e segment.Extent, data []byte) bool {
 		seen = append(seen, e)
-		for len(got.Aborted) > 0 && got.Aborted[0].LastOffset < e.First {
-			// Drop the aborted transactions that end before this batch, so that checking all batches does not take
-			// quadratic time.
-			got.Aborted = got.Aborted[1:]
-		}
-		b := sharepartition.LogBatch{First: e.First, End: e.End, Undeliverable: !e.HasData || isAborted(e, got.Aborted)}
+		isAborted := producerstate.IsAborted(got.Aborted, e.Transaction, e.First)
+		b := sharepartition.LogBatch{First: e.First, End: e.End, Undeliverable: !e.HasData || isAborted}
 		if expiry == nil || b.Undeliverable {
 			return yield(b)
 		}
 		return expiry.yieldParts(b, data, yield)
 	})
 	return seen, err
-}
-
-func isAborted(e segment.Extent, all []producerstate.AbortedTxn) bool {
-	for _, t := range all {
-		if t.ProducerID == e.Transaction && t.FirstOffset <= e.First && e.First <= t.LastOffset {
-			return true
-		}
-		if t.LastStableOffset > e.First {
-			break
-		}
-	}
-	return false
 }

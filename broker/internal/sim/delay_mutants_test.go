@@ -14,7 +14,8 @@ var switchableBugs = slices.Concat(disklessBugs, []bug{
 			c.ProducerID, d.Sequence = -1, 0
 			d.Batch = c.Delivery(now.UnixMilli())
 		}`, "delivered . times"),
-	delayBug("skip the outbox of an earlier leader", "delay/leader.go", "case outbox != nil && outbox != l.sent.Load():",
+	delayBug("skip the outbox of an earlier leader", "delay/leader.go",
+		"case outbox != nil && outbox != l.sent.Load():",
 		"case outbox != nil && outbox != l.sent.Load() && (outbox.ProducerID == l.producer || !PLANTED):", "is lost"),
 	delayBug("deliver during the cut of a backup", "delay/leader.go",
 		"case l.opts.IsPaused():", "case l.opts.IsPaused() && !PLANTED:", "is lost|delivered . times"),

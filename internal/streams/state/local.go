@@ -10,8 +10,8 @@ import (
 	"moldau.dev/moldau/internal/streams/localstore"
 )
 
-// localMemory results in a block cache of 40 MiB, which includes the memtables. Local stores have no row cache.
-const localMemory = 160 << 20
+// localMemory results in a block cache of 32 MiB, which includes the memtables. Local stores have no row cache.
+const localMemory = 128 << 20
 
 // OpenLocal is a localstore.Opener.
 func OpenLocal(dir string, logger *slog.Logger) (localstore.DB, error) {

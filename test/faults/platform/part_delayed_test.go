@@ -41,22 +41,25 @@ func startDelayedQueue(p *platform) {
 	schedule()
 	p.beforeFault = append(p.beforeFault, schedule)
 	p.afterFaults = append(p.afterFaults, func() {
-		if got := p.cluster.command("share consume %s %s -q -n 100", group, queue); bytes.Count(got, []byte("\n")) != 100 {
+		got := p.cluster.command("share consume %s %s -q -n 100", group, queue)
+		if bytes.Count(got, []byte("\n")) != 100 {
 			p.t.Errorf("the share group has received %q", got)
 		}
 	})
 	read := func(ctx context.Context) (rows, error) {
 		got := rows{}
-		err := client.ScanTopicTail(ctx, p.cluster.admin, queue, math.MaxInt64, math.MaxInt32, func(r *kgo.Record) error {
-			due, err := strconv.ParseInt(string(r.Value), 10, 64)
-			outcome := onTime
-			if early := due - r.Timestamp.UnixMilli(); early > 0 {
-				outcome = fmt.Sprint(early, " ms early")
-			}
-			got[string(r.Key)] = append(got[string(r.Key)], outcome)
-			return err
-		})
+		err := client.ScanTopicTail(ctx, p.cluster.admin, queue, math.MaxInt64, math.MaxInt32,
+			func(r *kgo.Record) error {
+				due, err := strconv.ParseInt(string(r.Value), 10, 64)
+				outcome := onTime
+				if early := due - r.Timestamp.UnixMilli(); early > 0 {
+					outcome = fmt.Sprint(early, " ms early")
+				}
+				got[string(r.Key)] = append(got[string(r.Key)], outcome)
+				return err
+			})
 		return got, err
 	}
-	p.outputs = append(p.outputs, output{name: "delayed queue", read: read, want: func(*batch) expectation { return want }})
+	p.outputs = append(p.outputs,
+		output{name: "delayed queue", read: read, want: func(*batch) expectation { return want }})
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -57,6 +58,8 @@ type produceRequest struct {
 	stats   *replica.TopicStats
 	// failed counts the partitions that have an error.
 	failed int
+	// indexWait is the throttle time that the indexes of delay topics need.
+	indexWait time.Duration
 	// encoded is the buffer for the body of a successful response. parts wraps encoded for the network layer, and is a
 	// field to avoid an allocation per request.
 	encoded []byte
@@ -80,7 +83,7 @@ func newProduceRequest(h *Handlers, rc request.Context, r *network.Request) *pro
 	p.handlers = h
 	p.rc = rc
 	p.request = r
-	p.failed = 0
+	p.failed, p.indexWait = 0, 0
 	return p
 }
 

@@ -31,6 +31,7 @@ func (p *produceRequest) checkQueueRules(r *replica.Replica, b record.Batch) (in
 		return 0, nil, kafka.Errorf(kerr.TopicAuthorizationFailed,
 			"writing to a delay topic also needs WRITE on the topic in its moldau.delay.target")
 	}
+	p.indexWait = max(p.indexWait, p.handlers.Delays.Throttle(r))
 	return p.handlers.Delays.Admit(r, b)
 }
 

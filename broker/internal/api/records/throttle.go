@@ -36,6 +36,7 @@ func (p *produceRequest) throttle(busy time.Duration) int32 {
 	} else {
 		quotas.RecordExempt(busy, p.request.Size)
 	}
+	wait = max(wait, p.indexWait)
 	if wait > 0 {
 		p.request.Mute(wait)
 	}

@@ -21,10 +21,12 @@ package schedule
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"iter"
 	"math"
+	"slices"
 
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/queueheader"
@@ -56,6 +58,18 @@ type Schedule struct {
 	// floor is a key below which no record waits. Scans start there, so that they do not step over deleted entries.
 	floor  []byte
 	buffer []byte
+	// updates wait for Commit, which sorts them. A store on disk looks up sorted keys several times faster.
+	updates []update
+}
+
+// update removes the waiting record with the identity id if its offset is at most upTo. A receipt thus also removes
+// older records, because compaction may have removed the one that replaced them.
+type update struct {
+	id []byte
+	// offset is that of the record that has caused the update.
+	offset, upTo kafka.Offset
+	// at, if not nil, is the 't' key of the new record.
+	at []byte
 }
 
 // Open returns the Schedule that was last committed to a store.
@@ -76,7 +90,13 @@ func Open(store localstore.Store) (*Schedule, error) {
 
 // Commit stores the applied changes, which are those of all offsets below next.
 func (s *Schedule) Commit(next kafka.Offset, epoch kafka.LeaderEpoch) error {
-	s.Next, s.Epoch = next, epoch
+	slices.SortFunc(s.updates, func(a, b update) int {
+		return cmp.Or(bytes.Compare(a.id, b.id), cmp.Compare(a.offset, b.offset))
+	})
+	for _, u := range s.updates {
+		s.update(u)
+	}
+	s.Next, s.Epoch, s.updates = next, epoch, nil
 	position, err := binary.Append(nil, binary.BigEndian, s.Position)
 	if err != nil {
 		return err
@@ -86,7 +106,7 @@ func (s *Schedule) Commit(next kafka.Offset, epoch kafka.LeaderEpoch) error {
 }
 
 // Apply applies a batch that is neither aborted nor a marker. It returns the approximate memory of the changes in
-// bytes. After an error, the Schedule must not be used.
+// bytes. The caller must Commit them before it reads. After an error, the Schedule must not be used.
 func (s *Schedule) Apply(b record.Batch) (size int, _ error) {
 	const overhead = 400
 	for r, err := range b.Records(record.MaxStoredDecompressed) {
@@ -104,43 +124,43 @@ func (s *Schedule) Apply(b record.Batch) (size int, _ error) {
 }
 
 func (s *Schedule) apply(r *record.Record, offset kafka.Offset, appendMs int64) (err error) {
+	u := update{offset: offset, upTo: offset}
 	switch delivered, isReceipt := queueheader.ParseReceipt(r); {
 	case isReceipt:
-		s.remove(identity(r.Key, delivered), delivered)
+		u.upTo = delivered
 	case string(r.Key) == OutboxKey:
 		s.store.Set(outboxKey, r.Value)
 		s.Outbox, err = decodeOutbox(r.Value)
-	case r.Value == nil:
-		s.Canceled += s.remove(identity(r.Key, offset), offset)
-	default:
+		return err
+	case r.Value != nil:
 		var times queueheader.Times
 		times, err = queueheader.Parse(r.Headers, appendMs)
-		id, at := identity(r.Key, offset), timeKey(max(times.Due, appendMs), offset)
-		if r.Key != nil {
-			s.Replaced += s.remove(id, offset)
-		}
-		s.buffer = appendMessage(s.buffer, r)
-		s.store.Set(at, s.buffer)
-		s.store.Set(id, at)
-		s.Waiting++
-		if bytes.Compare(at, s.floor) < 0 {
-			s.floor = at
-		}
+		u.at, s.buffer = timeKey(max(times.Due, appendMs), offset), appendMessage(s.buffer, r)
+		s.store.Set(u.at, s.buffer)
 	}
+	u.id = identity(r.Key, u.upTo)
+	s.updates = append(s.updates, u)
 	return err
 }
 
-// remove removes a waiting record if its offset is at most upTo, and returns the number of removed records. A receipt
-// also removes older records, because compaction may have removed the one that replaced them.
-func (s *Schedule) remove(id []byte, upTo kafka.Offset) int64 {
-	at := s.store.Get(id)
-	if at == nil || newEntry(at, nil).Offset > upTo {
-		return 0
+func (s *Schedule) update(u update) {
+	if old := s.store.Get(u.id); old != nil && newEntry(old, nil).Offset <= u.upTo {
+		s.store.Delete(old)
+		s.store.Delete(u.id)
+		s.Waiting--
+		if u.at != nil {
+			s.Replaced++
+		} else if u.upTo == u.offset {
+			s.Canceled++
+		}
 	}
-	s.store.Delete(at)
-	s.store.Delete(id)
-	s.Waiting--
-	return 1
+	if u.at != nil {
+		s.store.Set(u.id, u.at)
+		s.Waiting++
+		if bytes.Compare(u.at, s.floor) < 0 {
+			s.floor = u.at
+		}
+	}
 }
 
 func identity(key []byte, offset kafka.Offset) []byte {

@@ -90,7 +90,8 @@ func TestEveryReplicaOfACompactedLogMatchesTheModel(t *testing.T) {
 			"compact": func(*rapid.T) { m.compact(follower.Next) },
 			"follow":  func(t *rapid.T) { m.check(t, follower) },
 			"deliver": func(t *rapid.T) {
-				b, _ := leader.Take(rapid.Int64Range(0, 5).Draw(t, "now"), 0, 7, rapid.IntRange(0, 200).Draw(t, "bytes"))
+				b, _ := leader.Take(rapid.Int64Range(0, 5).Draw(t, "now"), 0, 7,
+					rapid.IntRange(0, 200).Draw(t, "bytes"))
 				for range rapid.IntRange(0, 2).Draw(t, "concurrent") {
 					m.produce(t)
 				}

@@ -122,7 +122,8 @@ func (c *Clock) Passed() time.Time {
 func (c *Clock) Now() (time.Time, error) {
 	lower, upper := c.medians(0, func(o offsets) time.Duration { return o.high })
 	if upper-lower > Tolerance {
-		return time.Time{}, errors.New("the clocks of the brokers disagree: correct the wrong one, and restart its broker")
+		return time.Time{}, errors.New(
+			"the clocks of the brokers disagree: correct the wrong one, and restart its broker")
 	}
 	return c.Read().Steady.Add(upper), nil
 }

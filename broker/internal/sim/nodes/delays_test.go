@@ -95,7 +95,8 @@ func delayedRecords(l *load) func() error {
 		"moldau.queue.enable": new("true"), "message.timestamp.type": new("LogAppendTime"),
 	})
 	l.createTopic(delayTopic, 3, map[string]*string{
-		"moldau.delay.target": new(targetTopic), "delete.retention.ms": new(sim.Pick(l.RNG, "1000", "1000", "86400000")),
+		"moldau.delay.target":       new(targetTopic),
+		"delete.retention.ms":       new(sim.Pick(l.RNG, "1000", "1000", "86400000")),
 		"min.cleanable.dirty.ratio": new("0.01"),
 	})
 	cl := l.client(0, kgo.ProducerLinger(0))

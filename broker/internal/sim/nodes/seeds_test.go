@@ -45,7 +45,8 @@ func TestMain(m *testing.M) {
 		totals.failovers.Load(), totals.promotions.Load(), totals.savedRecords.Load(),
 		totals.partialTransactions.Load())
 	fmt.Printf("diskless topics: %d switches\n", totals.switches.Load())
-	fmt.Printf("delay topics: %d scheduled records, %d clock jumps\n", totals.scheduled.Load(), totals.clockJumps.Load())
+	fmt.Printf("delay topics: %d scheduled records, %d clock jumps\n",
+		totals.scheduled.Load(), totals.clockJumps.Load())
 }
 
 func TestSeeds(t *testing.T) {
