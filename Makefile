@@ -93,7 +93,7 @@ e2e: build ## test the binary as a process, with short runs of the crash, hostil
 	$(E2E) -timeout 20m ./test/e2e/process ./test/faults/crash ./test/faults/hostile ./test/faults/soak $(BINARY)
 
 # PREVIOUS is the binary of the last release. By default it is built from the Git history, so the clone must be complete.
-RELEASED := 943e7d12
+RELEASED := 299bc633
 PREVIOUS ?= bin/moldau-$(RELEASED)
 
 # SCALE_BASELINE is the commit with which the benchmark group scale compares.
@@ -101,7 +101,7 @@ SCALE_BASELINE := 299bc633
 # DISKLESS_BASELINE is the last commit without diskless topics, with which the benchmark group diskless compares.
 DISKLESS_BASELINE := b4e0711f
 
-bin/moldau-$(RELEASED) bin/moldau-$(SCALE_BASELINE) bin/moldau-$(DISKLESS_BASELINE):
+$(sort bin/moldau-$(RELEASED) bin/moldau-$(SCALE_BASELINE) bin/moldau-$(DISKLESS_BASELINE)):
 	rm -rf $@.src && mkdir -p $@.src
 	git archive -o $@.src/source.tar $(@:bin/moldau-%=%)
 	cd $@.src && tar -xf source.tar && CGO_ENABLED=0 $(GO) build -trimpath -buildvcs=false -o $(CURDIR)/$@ ./cmd/moldau

@@ -65,7 +65,7 @@ func (s *suite) measureDeliveries(ctx context.Context, values metrics) (err erro
 	}
 	values["lateness"], values["lateness-p50"] = percentile99(latenessMs), median(latenessMs)
 
-	burst, due := s.shrunk(1_000_000), time.Now().Add(s.shrunkTime(40*time.Second))
+	burst, due := s.shrunk(1_000_000), time.Now().Add(s.shrunkTime(time.Minute))
 	if err := q.schedule(ctx, burst, func(int64) time.Time { return due }); err != nil {
 		return err
 	}

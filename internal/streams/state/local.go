@@ -15,7 +15,12 @@ const localMemory = 128 << 20
 
 // OpenLocal is a localstore.Opener.
 func OpenLocal(dir string, logger *slog.Logger) (localstore.DB, error) {
-	options := Options{Memory: localMemory, Logger: logger, survivesCorruption: true}
+	options := Options{Memory: localMemory, Logger: logger, tune: func(o *pebble.Options) {
+		// Let the read of a damaged file return an error, instead of ending the process.
+		o.EventListener.DataCorruption = func(pebble.DataCorruptionInfo) {}
+		// Each merge of level 0 rewrites the whole next level, so keep that one small, and merge less often.
+		o.L0CompactionThreshold, o.LBaseMaxBytes = 24, 32<<20
+	}}
 	db, err := Open(dir, options)
 	if pebble.IsCorruptionError(err) && vfs.Default.RemoveAll(dir) == nil {
 		logger.Warn("Deleted a damaged state database, which will be rebuilt", "dir", dir, "error", err,

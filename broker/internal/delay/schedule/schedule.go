@@ -60,6 +60,8 @@ type Schedule struct {
 	buffer []byte
 	// updates wait for Commit, which sorts them. A store on disk looks up sorted keys several times faster.
 	updates []update
+	// receipts counts the receipts among the updates.
+	receipts int
 }
 
 // update removes the waiting record with the identity id if its offset is at most upTo. A receipt thus also removes
@@ -93,10 +95,18 @@ func (s *Schedule) Commit(next kafka.Offset, epoch kafka.LeaderEpoch) error {
 	slices.SortFunc(s.updates, func(a, b update) int {
 		return cmp.Or(bytes.Compare(a.id, b.id), cmp.Compare(a.offset, b.offset))
 	})
-	for _, u := range s.updates {
-		s.update(u)
+	first := s.firstWaiting(s.receipts)
+	for i, u := range s.updates {
+		// Receipts are usually for the first records, and one scan is much faster than a lookup of each key. Its result
+		// is outdated if this loop has already changed the key.
+		old := first[u.upTo]
+		if old == nil || u.upTo == u.offset || i > 0 && bytes.Equal(u.id, s.updates[i-1].id) {
+			old = s.store.Get(u.id)
+		}
+		s.update(u, old)
 	}
-	s.Next, s.Epoch, s.updates = next, epoch, nil
+	s.Next, s.Epoch = next, epoch
+	s.updates, s.receipts = nil, 0
 	position, err := binary.Append(nil, binary.BigEndian, s.Position)
 	if err != nil {
 		return err
@@ -128,6 +138,7 @@ func (s *Schedule) apply(r *record.Record, offset kafka.Offset, appendMs int64) 
 	switch delivered, isReceipt := queueheader.ParseReceipt(r); {
 	case isReceipt:
 		u.upTo = delivered
+		s.receipts++
 	case string(r.Key) == OutboxKey:
 		s.store.Set(outboxKey, r.Value)
 		s.Outbox, err = decodeOutbox(r.Value)
@@ -143,8 +154,25 @@ func (s *Schedule) apply(r *record.Record, offset kafka.Offset, appendMs int64) 
 	return err
 }
 
-func (s *Schedule) update(u update) {
-	if old := s.store.Get(u.id); old != nil && newEntry(old, nil).Offset <= u.upTo {
+// firstWaiting returns the 't' keys of the first n waiting records by their offsets, if n is worth a scan.
+func (s *Schedule) firstWaiting(n int) map[kafka.Offset][]byte {
+	if n < 2 {
+		return nil
+	}
+	first := make(map[kafka.Offset][]byte, n)
+	s.NextDue(math.MaxInt64) // This raises the floor, which nothing else does on a follower.
+	for e := range s.From(nil) {
+		first[e.Offset] = bytes.Clone(e.Cursor)
+		if len(first) == n {
+			break
+		}
+	}
+	return first
+}
+
+// update applies u. old is the 't' key of the record that waits with the same identity, or nil.
+func (s *Schedule) update(u update, old []byte) {
+	if old != nil && newEntry(old, nil).Offset <= u.upTo {
 		s.store.Delete(old)
 		s.store.Delete(u.id)
 		s.Waiting--
