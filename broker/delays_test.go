@@ -265,17 +265,13 @@ func TestDelayedRecordsWaitForTheirTarget(t *testing.T) {
 
 func TestSchedulingNeedsPermissionForTheTarget(t *testing.T) {
 	withDelayTopic(t, func(t *testing.T, f *delayFixture) {
-		allowWrite := func(topic string) {
-			must.Get(kadm.NewClient(f.root).CreateACLs(t.Context(), kadm.NewACLs().Allow("User:alice").Topics(topic).
-				ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpWrite)))
-		}
 		alice := f.client(loginAs("alice"))
 		service := f.client(loginAs("root"),
 			kgo.SoftwareNameAndVersion("moldau", usertag.User{Principal: "User:alice"}.AppendTo("1")))
 		if all := must.Get(callAs(f, alice, delaytag.Status, struct{}{})); len(all) > 0 {
 			t.Errorf("a user without permissions sees %+v", all)
 		}
-		allowWrite("later")
+		f.allowWrite("User:alice", "*", "later")
 		for _, cl := range []*kgo.Client{alice, service} {
 			f.wantError(f.try(cl, "later k v deliver-after=0"), kerr.TopicAuthorizationFailed)
 			f.wantError(f.try(cl, "later k -"), kerr.TopicAuthorizationFailed)
@@ -284,8 +280,25 @@ func TestSchedulingNeedsPermissionForTheTarget(t *testing.T) {
 		f.wantError(err, kerr.TopicAuthorizationFailed)
 		_, err = callAs(f, alice, delay.Deliver, delay.Delivery{})
 		f.wantError(err, kerr.ClusterAuthorizationFailed)
-		allowWrite("jobs")
+		f.allowWrite("User:alice", "*", "jobs")
 		must.OK(t, errors.Join(f.try(alice, "later - a deliver-after=0"), f.try(service, "later - b deliver-after=0")))
 		f.wantAfter(time.Second, "a b")
+	})
+}
+
+func (f *delayFixture) allowWrite(principal, host string, topics ...string) {
+	must.Get(kadm.NewClient(f.root).CreateACLs(f.t.Context(), kadm.NewACLs().Allow(principal).AllowHosts(host).
+		Topics(topics...).ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpWrite)))
+}
+
+func TestServiceLendsItsUserNoPermissionForTheTarget(t *testing.T) {
+	withDelayTopic(t, func(t *testing.T, f *delayFixture) {
+		forBob := kgo.SoftwareNameAndVersion("moldau", usertag.User{Principal: "User:bob"}.AppendTo("1"))
+		f.allowWrite("User:alice", "*", "later", "jobs") // This service lacks CLUSTER_ACTION.
+		f.allowWrite("User:bob", "127.0.0.1", "jobs")    // That is the address of the services.
+		for _, service := range []string{"alice", "root"} {
+			cl := f.client(loginAs(service), forBob)
+			f.wantError(f.try(cl, "later k v deliver-after=0"), kerr.TopicAuthorizationFailed)
+		}
 	})
 }

@@ -39,11 +39,10 @@ func (p *produceRequest) checkQueueRules(r *replica.Replica, b record.Batch) (in
 // that its user may write to the delay topic, so that user is checked too.
 func (p *produceRequest) mayWrite(target string) bool {
 	rc := p.rc
-	if rc.User.Principal != "" {
-		rc.Principal = rc.User.Principal
-	}
-	if rc.User.Addr.IsValid() {
-		rc.ClientHost = rc.User.Addr.String()
+	// The claim can only restrict the client, so it also counts for a service without CLUSTER_ACTION. A user without an
+	// address has only the ACLs for all hosts.
+	if user := rc.Conn.ClaimedUser; user.Principal != "" {
+		rc.Principal, rc.ClientHost = user.Principal, user.Addr.Unmap().String()
 	}
 	return p.rc.Authorize(kmsg.ACLOperationWrite, request.Topic(target)) == nil &&
 		rc.Allows(kmsg.ACLOperationWrite, request.Topic(target))
