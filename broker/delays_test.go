@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/delay"
 	"moldau.dev/moldau/broker/internal/replica"
@@ -89,6 +90,16 @@ func (f *delayFixture) send(lines ...string) {
 	for _, line := range lines {
 		must.OK(f.t, f.try(f.root, line))
 	}
+}
+
+var inAnHour = record.Header{Key: "deliver-after", Value: []byte("1h")}
+
+func (f *delayFixture) sendBatch(b record.Batch) *kmsg.ProduceResponse {
+	req := kmsg.ProduceRequest{Topics: []kmsg.ProduceRequestTopic{{
+		Topic: "later", TopicID: f.broker.replicas.Image().Topic("later").ID,
+		Partitions: []kmsg.ProduceRequestTopicPartition{{Records: b}},
+	}}}
+	return must.Get(req.RequestWith(f.t.Context(), f.root))
 }
 
 func (f *delayFixture) wantError(err, want error) {
@@ -242,6 +253,18 @@ func TestFullDelayTopicAcceptsOnlyCancellations(t *testing.T) {
 		f.send("later a v deliver-after=1h", "later b v deliver-after=1h")
 		f.wantError(f.try(f.root, "later c v deliver-after=1h"), kerr.PolicyViolation)
 		f.send("later a -", "later c v deliver-after=1h")
+
+		// The log accepts any sequence number without an epoch, so a repeated number does not prove a retry.
+		withoutEpoch := func(sequence int32, value []byte, headers ...record.Header) error {
+			options := record.NewOptions(0)
+			options.ProducerID, options.ProducerEpoch, options.BaseSequence = 99, kafka.NoProducerEpoch, sequence
+			b := record.NewBuilder(options)
+			b.Append(0, []byte("d"), value, headers...)
+			time.Sleep(time.Second) // In virtual time, this waits for the index.
+			return kerr.ErrorForCode(f.sendBatch(b.Build()).Topics[0].Partitions[0].ErrorCode)
+		}
+		must.OK(t, withoutEpoch(9, nil))
+		f.wantError(withoutEpoch(8, []byte("v"), inAnHour), kerr.PolicyViolation)
 	})
 }
 

@@ -115,9 +115,10 @@ func (s *Service) Admit(r *replica.Replica, b record.Batch) (appendMs int64, _ [
 	if err != nil || scheduled == 0 {
 		return 0, bad, err
 	}
-	// The retry of a batch that is already in the log must not be told that its records were rejected.
+	// The retry of a batch that is already in the log must not be told that its records were rejected. Without an
+	// epoch, the log would append a batch with any sequence number.
 	next, _ := r.Log().NextSequence(b.ProducerID(), b.ProducerEpoch())
-	if !b.HasProducerID() || b.BaseSequence() >= next {
+	if !b.HasProducerID() || b.ProducerEpoch() < 0 || b.BaseSequence() >= next {
 		if targetErr != nil {
 			return 0, nil, kafka.Errorf(kerr.PolicyViolation, "%v", targetErr)
 		}
