@@ -19,6 +19,7 @@ import (
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/compress"
 	"moldau.dev/moldau/internal/kafka/extension/delaytag"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 	"moldau.dev/moldau/internal/kafka/extension/usertag"
@@ -322,6 +323,23 @@ func TestServiceLendsItsUserNoPermissionForTheTarget(t *testing.T) {
 		for _, service := range []string{"alice", "root"} {
 			cl := f.client(loginAs(service), forBob)
 			f.wantError(f.try(cl, "later k v deliver-after=0"), kerr.TopicAuthorizationFailed)
+		}
+	})
+}
+
+func TestQuotaCountsDelayedRecordsWithoutCompression(t *testing.T) {
+	withDelayTopic(t, func(t *testing.T, f *delayFixture) {
+		must.Get(kadm.NewClient(f.root).AlterClientQuotas(t.Context(), []kadm.AlterClientQuotaEntry{{
+			Entity: kadm.ClientQuotaEntity{{Type: "user"}},
+			Ops:    []kadm.AlterClientQuotaOp{{Key: "producer_byte_rate", Value: 10_000}},
+		}}))
+		must.OK(t, f.alter("jobs", "max.message.bytes=1000000"))
+		options := record.NewOptions(0)
+		options.Codec = compress.Gzip
+		b := record.NewBuilder(options)
+		b.Append(0, nil, make([]byte, 200_000), inAnHour)
+		if resp := f.sendBatch(b.Build()); resp.ThrottleMillis == 0 {
+			t.Errorf("the producer is not throttled: %+v", resp)
 		}
 	})
 }

@@ -1,6 +1,7 @@
 package delay
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"time"
@@ -92,15 +93,22 @@ func checkRecords(
 	return nil, nil
 }
 
-// Admit validates a batch for a delay topic from a client that may write to the target. It returns the batch's append
-// time in Unix milliseconds, or 0 if that does not matter. Errors are protocol errors. A temporary one is
-// NOT_ENOUGH_REPLICAS, which all producers retry.
-func (s *Service) Admit(r *replica.Replica, b record.Batch) (appendMs int64, _ []record.RecordError, _ error) {
+// Admission describes a batch that Admit has accepted.
+type Admission struct {
+	// AppendMs is the append time in Unix milliseconds, or 0 if that does not matter.
+	AppendMs int64
+	// Size counts the bytes of the scheduled records without compression, which is how the broker delivers them.
+	Size int
+}
+
+// Admit validates a batch for a delay topic from a client that may write to the target. Errors are protocol errors. A
+// temporary one is NOT_ENOUGH_REPLICAS, which all producers retry.
+func (s *Service) Admit(r *replica.Replica, b record.Batch) (a Admission, _ []record.RecordError, _ error) {
 	if _, _, isLeader := r.Leadership(); !isLeader {
-		return 0, nil, kerr.NotLeaderForPartition
+		return a, nil, kerr.NotLeaderForPartition
 	}
 	if b.Count() > maxBatchRecords {
-		return 0, nil, kafka.Errorf(kerr.MessageTooLarge,
+		return a, nil, kafka.Errorf(kerr.MessageTooLarge,
 			"a batch in a delay topic has at most %d records", maxBatchRecords)
 	}
 	source := r.Log().Config()
@@ -109,21 +117,22 @@ func (s *Service) Admit(r *replica.Replica, b record.Batch) (appendMs int64, _ [
 	bad, err := checkRecords(b, maxBatchBytes, func(r *record.Record, t queueheader.Times) error {
 		if t.Due != 0 {
 			scheduled++
+			a.Size += sizeOf(r, 1)
 		}
 		return checkDelayed(r, t, source, target)
 	})
 	if err != nil || scheduled == 0 {
-		return 0, bad, err
+		return a, bad, err
 	}
 	// The retry of a batch that is already in the log must not be told that its records were rejected. Without an
 	// epoch, the log would append a batch with any sequence number.
 	next, _ := r.Log().NextSequence(b.ProducerID(), b.ProducerEpoch())
 	if !b.HasProducerID() || b.ProducerEpoch() < 0 || b.BaseSequence() >= next {
 		if targetErr != nil {
-			return 0, nil, kafka.Errorf(kerr.PolicyViolation, "%v", targetErr)
+			return a, nil, kafka.Errorf(kerr.PolicyViolation, "%v", targetErr)
 		}
 		if err := s.checkRoom(r, scheduled); err != nil {
-			return 0, nil, err
+			return a, nil, err
 		}
 	}
 	var now time.Time
@@ -131,19 +140,24 @@ func (s *Service) Admit(r *replica.Replica, b record.Batch) (appendMs int64, _ [
 		now, err = s.opts.Clock.Now()
 	}
 	if err != nil {
-		return 0, nil, kafka.Errorf(kerr.NotEnoughReplicas, "%v", err)
+		return a, nil, kafka.Errorf(kerr.NotEnoughReplicas, "%v", err)
 	}
-	return now.Add(time.Millisecond - 1).UnixMilli(), nil, nil
+	a.AppendMs = now.Add(time.Millisecond - 1).UnixMilli()
+	return a, nil, nil
+}
+
+// sizeOf returns the bytes of a record's key, value and headers if each length takes lengthSize bytes.
+func sizeOf(r *record.Record, lengthSize int) int {
+	size := 4*lengthSize + len(r.Key) + len(r.Value)
+	for _, h := range r.Headers {
+		size += 2*lengthSize + len(h.Key) + len(h.Value)
+	}
+	return size
 }
 
 // checkDelayed rejects a record that has no meaning in a delay topic, or that the target would reject.
 func checkDelayed(r *record.Record, t queueheader.Times, source, target *config.Topic) error {
-	const lengths = 10 // Two lengths take at most this many bytes.
-	size := 2*lengths + len(r.Key) + len(r.Value)
-	for _, h := range r.Headers {
-		size += lengths + len(h.Key) + len(h.Value)
-	}
-	size = schedule.DeliverySize(size, 1)
+	size := schedule.DeliverySize(sizeOf(r, binary.MaxVarintLen32), 1)
 	switch _, isReceipt := queueheader.ParseReceipt(r); {
 	case isReceipt || string(r.Key) == schedule.OutboxKey:
 		return fmt.Errorf("only brokers may write the key %s and the header %s",

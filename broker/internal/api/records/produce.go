@@ -60,6 +60,8 @@ type produceRequest struct {
 	failed int
 	// indexWait is the throttle time that the indexes of delay topics need.
 	indexWait time.Duration
+	// expansion is the number of bytes by which the batches for delay topics grow when they are decompressed.
+	expansion int
 	// encoded is the buffer for the body of a successful response. parts wraps encoded for the network layer, and is a
 	// field to avoid an allocation per request.
 	encoded []byte
@@ -84,6 +86,7 @@ func newProduceRequest(h *Handlers, rc request.Context, r *network.Request) *pro
 	p.rc = rc
 	p.request = r
 	p.failed, p.indexWait = 0, 0
+	p.expansion = 0
 	return p
 }
 

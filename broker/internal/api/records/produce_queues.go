@@ -32,7 +32,11 @@ func (p *produceRequest) checkQueueRules(r *replica.Replica, b record.Batch) (in
 			"writing to a delay topic also needs WRITE on the topic in its moldau.delay.target")
 	}
 	p.indexWait = max(p.indexWait, p.handlers.Delays.Throttle(r))
-	return p.handlers.Delays.Admit(r, b)
+	admission, bad, err := p.handlers.Delays.Admit(r, b)
+	if err == nil {
+		p.expansion += max(0, admission.Size-len(b))
+	}
+	return admission.AppendMs, bad, err
 }
 
 // mayWrite reports whether the client may write to the target of a delay topic. A connector or a query has checked only

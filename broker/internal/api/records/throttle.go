@@ -30,7 +30,7 @@ func busyFor(began time.Time) time.Duration {
 // requests while the response is pending.
 func (p *produceRequest) throttle(busy time.Duration) int32 {
 	quotas, client := p.rc.Node.Quotas, p.rc.QuotaClient()
-	wait := quotas.RecordProduce(client, p.request.Size)
+	wait := quotas.RecordProduce(client, p.request.Size+p.expansion)
 	if p.req.Acks != int16(replica.AcksNone) {
 		wait = quotas.RecordRequest(client, busy, p.request.Size, wait)
 	} else {
