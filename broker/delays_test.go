@@ -343,3 +343,14 @@ func TestQuotaCountsDelayedRecordsWithoutCompression(t *testing.T) {
 		}
 	})
 }
+
+func TestDelayStatusDoesNotRevealWhichTopicsExist(t *testing.T) {
+	withDelayTopic(t, func(t *testing.T, f *delayFixture) {
+		f.create("probe", "moldau.delay.target=secret")
+		f.allowWrite("User:alice", "*", "probe")
+		time.Sleep(10 * time.Second) // The time is virtual.
+		if s := must.Get(callAs(f, f.client(loginAs("alice")), delaytag.Status, struct{}{}))[0]; s.Problem != "" {
+			t.Errorf("a user without permissions for the target sees %q", s.Problem)
+		}
+	})
+}

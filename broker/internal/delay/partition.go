@@ -110,13 +110,15 @@ func (s *Service) Status(include func(topic string) bool) []delaytag.PartitionSt
 	all := []delaytag.PartitionStatus{}
 	for _, p := range s.allPartitions() {
 		if _, _, isLeader := p.replica.Leadership(); isLeader && include(p.name.Topic) {
-			all = append(all, p.status())
+			all = append(all, p.status(include(p.target)))
 		}
 	}
 	return all
 }
 
-func (p *partition) status() delaytag.PartitionStatus {
+// status checks the target only if mayDescribeTarget is set. A client could otherwise find out whether any topic
+// exists, by creating a delay topic for it.
+func (p *partition) status(mayDescribeTarget bool) delaytag.PartitionStatus {
 	status := delaytag.PartitionStatus{
 		Topic: p.name.Topic, Partition: p.name.Partition, Target: p.target, Limit: p.limit(p.replica),
 		Delivered: p.delivered.Load(), Replaced: p.replaced.Load(), Canceled: p.canceled.Load(),
@@ -136,7 +138,7 @@ func (p *partition) status() delaytag.PartitionStatus {
 	})
 	if problem := p.problem.Load(); problem != nil {
 		status.Problem = *problem
-	} else if _, _, err := p.targetOf(p.target); err != nil {
+	} else if _, _, err := p.targetOf(p.target); err != nil && mayDescribeTarget {
 		status.Problem = err.Error()
 	}
 	return status
