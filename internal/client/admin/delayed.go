@@ -185,18 +185,21 @@ func (t *DelayTopic) add(p delaytag.PartitionStatus) {
 }
 
 // FindDelayTopic returns the delay topic in which to schedule records for a topic, which may be a delay topic itself.
+// It chooses only the conventional name. Any user who may create a topic can give it this target, and could then read
+// the records.
 func (cl *Client) FindDelayTopic(ctx context.Context, topic string) (_ DelayTopic, err error) {
 	defer convertError(&err)
 	topics, err := cl.ListDelayTopics(ctx, topic)
 	for _, t := range topics {
-		if t.Topic == topic || t.Topic == topic+delaySuffix || len(topics) == 1 && err == nil {
+		if t.Topic == topic || t.Topic == topic+delaySuffix {
 			return t, nil
 		}
 	}
 	if err != nil {
 		return DelayTopic{}, withoutResult(err)
 	}
-	return DelayTopic{}, invalidf("%s has several delay topics: name one, such as %s", topic, topics[0].Topic)
+	return DelayTopic{}, invalidf("found no topic %s: name a delay topic whose owner you trust, such as %s",
+		topic+delaySuffix, topics[0].Topic)
 }
 
 // ListDelayedRequest selects waiting records.
