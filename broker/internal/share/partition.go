@@ -39,6 +39,8 @@ type partition struct {
 	stateEpoch, storedComplete int32
 	storedStart, storedEnd     kafka.Offset
 	skipLog                    rate.Sometimes
+	// isDormant is set while the partition is loaded only for a back-off. Only the partition's goroutine accesses it.
+	isDormant bool
 
 	// mu guards the fields below. A fetch holds it while reading batch headers from the log, so that a concurrent fetch
 	// starts after those batches.
@@ -192,6 +194,7 @@ func (p *partition) run() {
 func (p *partition) step(timer *time.Timer) error {
 	users, tickets := p.usage()
 	if tickets > p.confirmed {
+		p.isDormant = false
 		if err := p.load(tickets); err != nil {
 			return err
 		}
@@ -199,7 +202,9 @@ func (p *partition) step(timer *time.Timer) error {
 	if err := p.save(); err != nil {
 		return err
 	}
-	if idle := p.scheduleWork(timer); idle && users == 0 {
+	idle, hasDeadline := p.scheduleWork(timer)
+	p.isDormant = idle && users == 0
+	if p.isDormant && !hasDeadline {
 		p.stopIfUnused(tickets)
 	}
 	return nil
@@ -234,6 +239,12 @@ func (p *partition) save() error {
 	if saved {
 		return nil
 	}
+	if p.isDormant {
+		// The group may have been re-created with the same state epoch, and would inherit the start offset. The changes
+		// follow from the log and the settings, so the next load makes them again.
+		p.stopIfUnused(p.confirmed)
+		return nil
+	}
 	if _, err := p.persist(kmsg.WriteShareGroupState, update); err != nil {
 		return err
 	}
@@ -254,13 +265,13 @@ func (p *partition) notifyProgressLocked() {
 }
 
 // scheduleWork sets the timer for the next end of a lock or a back-off, and starts any pending write to the
-// dead-letter queue. It reports whether the partition is idle. A partition stays loaded during a back-off, because the
-// stored end of the back-off depends on the wall clock.
-func (p *partition) scheduleWork(timer *time.Timer) (idle bool) {
+// dead-letter queue. It reports whether the partition is idle, and whether it has a deadline. An idle partition stays
+// loaded during a back-off, because the stored end of the back-off depends on the wall clock.
+func (p *partition) scheduleWork(timer *time.Timer) (idle, hasDeadline bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	core, summary := p.core, p.core.Summary()
-	hasDeadline := !summary.NextExpiry.IsZero()
+	hasDeadline = !summary.NextExpiry.IsZero()
 	if now := time.Now(); !p.nextExpiry.After(now) || hasDeadline && summary.NextExpiry.Before(p.nextExpiry) {
 		p.nextExpiry = summary.NextExpiry
 		if hasDeadline {
@@ -280,7 +291,7 @@ func (p *partition) scheduleWork(timer *time.Timer) (idle bool) {
 			p.work.notify()
 		})
 	}
-	return !hasDeadline && summary.Archiving == 0 && core.IsSaved(core.Version())
+	return summary.Acquired == 0 && summary.Archiving == 0 && core.IsSaved(core.Version()), hasDeadline
 }
 
 // persist sends a request to the share coordinator and retries while the coordinator is unavailable. The returned error
