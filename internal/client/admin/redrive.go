@@ -47,7 +47,7 @@ type RedriveResult struct {
 
 // Redrive appends the records of dead letters to their original partitions, where every group receives them again. It
 // sends each record once, even if it is repeated, interrupted or run concurrently. Refused letters are partial
-// failures, and so is an error that stops the redrive midway.
+// failures, and so are aborted records of an earlier redrive, and an error that stops this one midway.
 //
 // A transaction alone is not enough, because share groups receive aborted records by default. The steps are:
 //
@@ -85,9 +85,10 @@ func (cl *Client) Redrive(ctx context.Context, req RedriveRequest) (_ *RedriveRe
 	if n := r.result.Refused - len(r.failed); n > 0 {
 		r.failed = append(r.failed, fmt.Errorf("refused %s", human.Count(n, "more dead letter")))
 	}
+	r.failed = append(r.failed, r.aborted...)
 	if err != nil {
 		r.failed = append(r.failed, withHint(fmt.Errorf("the redrive has stopped: %w", err),
-			"remove the cause and repeat the redrive; it sends no record twice"))
+			"remove the cause and repeat the redrive; the group receives no record twice"))
 	}
 	return &r.result, r.failed.partialError()
 }
@@ -107,6 +108,8 @@ type redrive struct {
 	batchSize int
 	result    RedriveResult
 	failed    failures
+	// aborted holds the findings of reportAborted.
+	aborted failures
 }
 
 // openLog creates the redrive log if it is missing, and checks that retention cannot delete its entries.
@@ -186,10 +189,10 @@ func (r *redrive) resolveAttempts(ctx context.Context) error {
 		from := LetterSource{e.key.Source.Topic, e.key.Source.Partition, e.Attempt.From}
 		switch t := r.sources[from.Topic]; {
 		case e.Attempt.ReadsCommitted != r.readsCommitted: // It is unknown which level applied to the record.
-		case r.readsCommitted:
-			discard(e)
 		case t != nil && t.id == e.TopicID:
 			searches[from] = append(searches[from], e)
+		case r.readsCommitted:
+			discard(e)
 		}
 	}
 	for from, entries := range searches {
@@ -198,16 +201,33 @@ func (r *redrive) resolveAttempts(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		if len(found) > 0 {
+			r.reportAborted(from, "has left "+human.Count(len(found), "aborted record"))
+		} else if r.readsCommitted && !isComplete {
+			r.reportAborted(from, "may have left aborted records")
+		}
 		for _, e := range entries {
-			if found[e] {
+			if found[e] && !r.readsCommitted {
 				e.Attempt = nil
 				updates = append(updates, r.log.record(e))
-			} else if isComplete {
+			} else if isComplete || r.readsCommitted {
 				discard(e)
 			}
 		}
 	}
 	return r.commit(ctx, updates)
+}
+
+// reportAborted adds a partial failure for aborted records, which only one isolation level can receive exactly once.
+func (r *redrive) reportAborted(from LetterSource, finding string) {
+	effect := "read_committed never receive them"
+	if r.readsCommitted {
+		effect = "read_uncommitted receive them twice when they are redriven"
+	}
+	r.aborted = append(r.aborted, withHint(
+		fmt.Errorf("an interrupted redrive %s at or after %s: other groups with %s", finding, from, effect),
+		"%s is not affected; if such a group reads the topic, check the records with the header %s",
+		r.Group, redrivenHeader))
 }
 
 // add adds the record of a selected letter to the batch, and sends the batch when it is full.

@@ -230,7 +230,13 @@ func TestRedriveThatIsCutOffAtAnyRequestSendsEachRecordOnce(t *testing.T) {
 				q.addFailedJobs(jobs)
 				wasCutOff = q.redriveUntilCutOff(requests, "Produce", "EndTxn")
 				_, err := q.admin.Redrive(q.Context(), allLetters)
-				must.OK(q.T, err)
+				hasAborted := len(q.read("jobs", fetch.Options{Uncommitted: true})) >
+					len(q.read("jobs", fetch.Options{AwaitTransactions: true, Retries: 10}))
+				if !hasAborted {
+					must.OK(q.T, err)
+				} else if !strings.Contains(fmt.Sprint(err), "left 3 aborted records") {
+					q.Errorf("%s: got the error %v, want one about the aborted records", level, err)
+				}
 				q.wantEachJobTwice(jobs,
 					fetch.Options{Uncommitted: level == "read_uncommitted", AwaitTransactions: true, Retries: 10})
 			}, "share.isolation.level="+level)
@@ -243,7 +249,8 @@ func TestRedriveContinuesInItsSecondBatch(t *testing.T) {
 	withQueue(t, func(q *queueTest) {
 		q.addFailedJobs(2003)
 		q.redriveUntilCutOff(3, "EndTxn")
-		q.wantRedrive(allLetters, "3 2000 0")
+		q.wantRedrive(allLetters, "3 2000 0", "jobs-0@3004", "read_committed never receive")
+		q.wantRedrive(allLetters, "0 2003 0")
 		q.wantEachJobTwice(2003, fetch.Options{Uncommitted: true})
 	})
 }
@@ -273,7 +280,7 @@ func TestConcurrentRedrivesSendEachRecordOnce(t *testing.T) {
 			time.Sleep(headStart) // The time is virtual.
 			_, err := q.admin.Redrive(q.Context(), allLetters)
 			wg.Wait()
-			if err != nil && firstErr != nil {
+			if strings.Contains(fmt.Sprint(err), "has stopped") && firstErr != nil {
 				q.Errorf("both redrives have failed: %v; %v", firstErr, err)
 			}
 			q.wantEachJobTwice(3, fetch.Options{Uncommitted: true})
