@@ -43,7 +43,7 @@ func (t *sourceTopic) contains(ctx context.Context, at LetterSource) (_ bool, er
 	return err == nil && at.Offset < t.ends[at.Partition], err
 }
 
-// read returns the record at a location that the topic contains, or nil if it has been deleted.
+// read returns the record or marker at a location that the topic contains, or nil if it has been deleted.
 func (t *sourceTopic) read(ctx context.Context, at LetterSource) (*kgo.Record, error) {
 	records := t.cache[at.Partition]
 	if len(records) == 0 || at.Offset < records[0].Offset || at.Offset > records[len(records)-1].Offset {
@@ -59,7 +59,7 @@ func (t *sourceTopic) read(ctx context.Context, at LetterSource) (*kgo.Record, e
 	i, found := slices.BinarySearchFunc(records, at.Offset, func(r *kgo.Record, offset int64) int {
 		return cmp.Compare(r.Offset, offset)
 	})
-	if !found || records[i].Attrs.IsControl() {
+	if !found {
 		return nil, nil
 	}
 	return records[i], nil
@@ -78,6 +78,9 @@ func (t *sourceTopic) findOriginal(
 	existed, err := t.contains(ctx, at)
 	if existed {
 		original, err = t.read(ctx, at)
+	}
+	if original != nil && original.Attrs.IsControl() {
+		original, existed = nil, false
 	}
 	switch hasCopy := l.digest != ""; {
 	case err != nil:

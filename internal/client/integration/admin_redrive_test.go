@@ -287,3 +287,13 @@ func TestConcurrentRedrivesSendEachRecordOnce(t *testing.T) {
 		})
 	}
 }
+
+func TestRedriveRefusesALetterForATransactionMarker(t *testing.T) {
+	t.Parallel()
+	withQueue(t, func(q *queueTest) {
+		q.addFailedJobs(1)
+		q.wantRedrive(allLetters, "1 0 0") // Offset 2 is the marker.
+		q.produce(newLetter(2, "forged", "trace=1"), newLetter(2, ""))
+		q.wantRedrive(allLetters, "0 1 2", "the letter is forged")
+	})
+}
