@@ -51,7 +51,8 @@ type redriveAttempt struct {
 
 // replay applies a committed record of the log.
 func (g *redriveLog) replay(r *kgo.Record) error {
-	const maxSize = 1024 // The name of the group is the only part without a small bound.
+	const maxSize = 1024     // The name of the group is the only part without a small bound.
+	const maxPerSource = 100 // The cost of the entries for one location is quadratic.
 	e := new(redriveEntry)
 	err := json.Unmarshal(r.Key, &e.key)
 	if err == nil && e.key.Group != g.group {
@@ -65,7 +66,7 @@ func (g *redriveLog) replay(r *kgo.Record) error {
 			"only redrives may write to that topic; deleting it makes all dead letters count as not redriven")
 	case r.Value == nil:
 		g.remove(e)
-	case g.maxEntries > 0 && g.count >= g.maxEntries:
+	case g.maxEntries > 0 && (g.count >= g.maxEntries || len(g.entries[e.key.Source]) >= maxPerSource):
 		return errTooLargeToScan(g.topic)
 	default:
 		g.put(e)

@@ -297,3 +297,19 @@ func TestRedriveRefusesALetterForATransactionMarker(t *testing.T) {
 		q.wantRedrive(allLetters, "0 1 2", "the letter is forged")
 	})
 }
+
+func TestLimitedRedriveRejectsALogWithManyEntriesForOneRecord(t *testing.T) {
+	t.Parallel()
+	withQueue(t, func(q *queueTest) {
+		q.wantRedrive(allLetters, "0 0 0")
+		var entries []*kgo.Record
+		for i := range 200 {
+			key := fmt.Appendf(nil, `{"group":"workers","digest":"%d"}`, i)
+			entries = append(entries, &kgo.Record{Topic: "dlq.jobs.redrives", Key: key, Value: []byte("{}")})
+		}
+		q.produce(entries...)
+		limited := allLetters
+		limited.MaxOffsets = 1000
+		q.wantRedrive(limited, "0 0 0", "too many records")
+	})
+}
