@@ -121,6 +121,10 @@ func NewHost(o Options) *Host {
 			Name: "large request bodies", Size: largeBodies * o.Config.MaxRequestBytes, Revocable: true,
 		}),
 	}
+	for _, field := range o.Config.MaskedFields {
+		field.Topics += ".delayed" // A topic's masks also apply to its delay topic.
+		h.Config.MaskedFields = append(slices.Clip(h.Config.MaskedFields), field)
+	}
 	for _, d := range o.Services {
 		h.services = append(h.services, &lazyService{Definition: d})
 	}

@@ -4,17 +4,19 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/service"
+	"moldau.dev/moldau/internal/service/rest"
 	"moldau.dev/moldau/internal/service/servicetest"
 )
 
 func TestQueuePageAppliesTheMasksAndACLsOfTheQueue(t *testing.T) {
 	t.Parallel()
-	node := servicetest.Start(t, service.Services{Definition()}, 1,
+	node := servicetest.Start(t, service.Services{Definition(), rest.Definition()}, 1,
 		"moldau.http.masked.fields=jobs:value.card,jobs:key", "allow.everyone.if.no.acl.found=true",
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 		"transaction.state.log.num.partitions=1", "share.coordinator.state.topic.num.partitions=1")[0]
@@ -49,6 +51,8 @@ func TestQueuePageAppliesTheMasksAndACLsOfTheQueue(t *testing.T) {
 	want("GET delayed/list?arg=jobs.delayed", 200, `"masked":true`, "!secret")
 	want("GET delayed/list?arg=jobs.delayed&key=secret", 403, "masked")
 	want("POST delayed/cancel?arg=jobs.delayed&key=secret", 403, "masked")
+	cluster := must.Get(kadm.NewClient(client).BrokerMetadata(t.Context())).Cluster
+	want("GET /rest/v3/clusters/"+cluster+"/topics/jobs.delayed/records", 200, `"masked":true`, "!secret")
 	want("GET share/status?arg=g", 200, `"waiting":1,"inFlight":0`, `"scheduled":1`)
 
 	want("POST share/redrive?arg=g", 422, "select dead letters")
