@@ -53,6 +53,10 @@ func (m Mask) Headers(headers []kgo.RecordHeader) []kgo.RecordHeader {
 	return headers
 }
 
+// HidesValue reports whether the whole value of a record must be hidden, whichever fields are masked. That is the case
+// for the outbox of a delay topic (ADR 26), which contains the keys, values and headers of other records.
+func (m Mask) HidesValue(r *kgo.Record) bool { return len(m) > 0 && string(r.Key) == "__delay.outbox" }
+
 // hide replaces the whole content of d with the placeholder.
 func (d *Data) hide() {
 	*d = Data{Type: String, Bytes: []byte(MaskPlaceholder), Size: d.Size, Masked: true}

@@ -147,6 +147,10 @@ func splitID(r *kgo.Record, part string, b []byte) (id schema.ID, payload []byte
 // detect decodes and masks b, which is not nil, in the format that its content suggests.
 func (v *View) detect(r *kgo.Record, name string, b []byte) *Data {
 	raw, paths := Data{Type: Binary, Bytes: b, Size: len(b)}, v.Mask[name]
+	if name == "value" && v.Mask.HidesValue(r) {
+		raw.hide()
+		return &raw
+	}
 	if v.Raw && paths == nil {
 		return &raw
 	}

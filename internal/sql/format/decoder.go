@@ -107,10 +107,10 @@ func (d *Decoder) Decode(r *kgo.Record, row []any) (meta Meta, err error) {
 			return Meta{}, err
 		}
 	}
-	if meta.HasKey, err = d.key.decode(key, r.Headers, row); err != nil {
+	if meta.HasKey, err = d.key.decode(key, r.Headers, false, row); err != nil {
 		return Meta{}, err
 	}
-	if meta.HasValue, err = d.value.decode(r.Value, r.Headers, row); err != nil {
+	if meta.HasValue, err = d.value.decode(r.Value, r.Headers, d.mask.HidesValue(r), row); err != nil {
 		return Meta{}, err
 	}
 	for _, i := range d.headers {
@@ -124,7 +124,9 @@ func (d *Decoder) Decode(r *kgo.Record, row []any) (meta Meta, err error) {
 	return meta, err
 }
 
-func (d *partDecoder) decode(data []byte, headers []kgo.RecordHeader, row []any) (isPresent bool, err error) {
+func (d *partDecoder) decode(
+	data []byte, headers []kgo.RecordHeader, mustHide bool, row []any,
+) (isPresent bool, err error) {
 	if data == nil || len(d.positions) == 0 {
 		return d.codec.decodeInto(nil, data)
 	}
@@ -133,7 +135,7 @@ func (d *partDecoder) decode(data []byte, headers []kgo.RecordHeader, row []any)
 			data = slices.Concat(id, data)
 		}
 	}
-	if !d.isHidden {
+	if !d.isHidden && !mustHide {
 		if isPresent, err = d.decodeColumns(data, row); err == nil {
 			return isPresent, nil
 		}

@@ -187,3 +187,15 @@ func TestMaskHidesDataWhoseSchemaIDIsAmbiguous(t *testing.T) {
 		t.Errorf("got %s", got)
 	}
 }
+
+func TestAnyMaskHidesTheOutboxOfADelayTopic(t *testing.T) {
+	mask := serde.Mask{"headers": {{"token"}}}
+	outbox := &kgo.Record{Key: []byte("__delay.outbox"), Value: []byte("token secret")}
+	decoder := must.Get(NewDecoder(sourceOf(part(Kafka, "V", types.String)), nil, mask))
+	if got := observe(decoder, outbox); got != "[***] 0 0" {
+		t.Errorf("a query sees %s", got)
+	}
+	if got := (&serde.View{Mask: mask, Raw: true}).Decode(outbox).Value; !got.Masked {
+		t.Errorf("a view shows %s", got.Bytes)
+	}
+}
