@@ -235,6 +235,8 @@ func TestInvalidDelayedRecordsAndSettingsAreRejected(t *testing.T) {
 				t.Errorf("%.50s: got %v, want INVALID_RECORD", line, err)
 			}
 		}
+		f.create("roomy", "moldau.queue.enable=true")
+		f.wantError(f.try(f.root, "roomy k v"+strings.Repeat(" =", 10_001)), kerr.MessageTooLarge)
 		f.create("plain")
 		f.send("plain k v deliver-at=tomorrow expires-at=soon")
 		f.wantError(f.alter("plain", "moldau.delay.target=jobs"), kerr.InvalidConfig)

@@ -23,6 +23,9 @@ const (
 	maxBatchBytes   = 16 << 20
 )
 
+// maxHeaders limits the headers of a record. A million empty ones compress to 300 bytes, and take 200 MB to decode.
+const maxHeaders = 10_000
+
 // maxRecordErrors is the number of invalid records after which the rest of a batch is not checked.
 const maxRecordErrors = 1000
 
@@ -69,9 +72,10 @@ func checkRecords(
 	b record.Batch, maxBytes int, check func(*record.Record, queueheader.Times) error,
 ) (bad []record.RecordError, _ error) {
 	var i int32
-	for r, err := range b.RecordsThrottled(maxBytes) {
+	for r, err := range b.RecordsLimited(maxBytes, maxHeaders) {
 		if errors.Is(err, compress.ErrTooLarge) {
-			return nil, kafka.Errorf(kerr.MessageTooLarge, "the batch decompresses to more than %d bytes", maxBytes)
+			return nil, kafka.Errorf(kerr.MessageTooLarge,
+				"the batch decompresses to more than %d bytes, or a record has over %d headers", maxBytes, maxHeaders)
 		} else if err != nil {
 			return nil, kafka.Errorf(kerr.InvalidRecord, "the records cannot be read: %v", err)
 		}

@@ -37,18 +37,23 @@ const maxHeaders = 1 << 20
 // A record's key, value and headers are valid only during one iteration, so use Record.Clone to retain them. In an
 // uncompressed batch, the key and value alias the batch. The caller may break out of the loop at any time.
 func (b Batch) Records(maxDecompressed int) iter.Seq2[Record, error] {
-	return b.records(Batch.decompress, maxDecompressed)
+	return b.records(Batch.decompress, maxDecompressed, maxHeaders)
 }
 
 // RecordsThrottled is like Records, but first acquires the semaphore that limits the memory used for decompression. Use
 // it for work that clients can trigger with unlimited concurrency. The loop body must not block, because it holds the
 // semaphore.
 func (b Batch) RecordsThrottled(maxDecompressed int) iter.Seq2[Record, error] {
-	return b.records(Batch.decompressThrottled, maxDecompressed)
+	return b.records(Batch.decompressThrottled, maxDecompressed, maxHeaders)
+}
+
+// RecordsLimited is like RecordsThrottled, but has its own limit for the headers of a record.
+func (b Batch) RecordsLimited(maxDecompressed, headerLimit int) iter.Seq2[Record, error] {
+	return b.records(Batch.decompressThrottled, maxDecompressed, headerLimit)
 }
 
 func (b Batch) records(
-	decompress func(Batch, int) ([]byte, *scratch, error), maxDecompressed int,
+	decompress func(Batch, int) ([]byte, *scratch, error), maxDecompressed, headerLimit int,
 ) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		payload, scratch, err := decompress(b, maxDecompressed)
@@ -67,7 +72,7 @@ func (b Batch) records(
 				yield(Record{}, corruptf(int64(HeaderSize+at), "%s", reason))
 				return
 			}
-			if f.headers > maxHeaders {
+			if int(f.headers) > headerLimit {
 				yield(Record{}, fmt.Errorf("a record with %d headers: %w", f.headers, compress.ErrTooLarge))
 				return
 			}
