@@ -237,6 +237,8 @@ func TestInvalidDelayedRecordsAndSettingsAreRejected(t *testing.T) {
 		}
 		f.create("roomy", "moldau.queue.enable=true")
 		f.wantError(f.try(f.root, "roomy k v"+strings.Repeat(" =", 10_001)), kerr.MessageTooLarge)
+		f.create("dlq.jobs", "moldau.queue.enable=true", "errors.deadletterqueue.group.enable=true")
+		f.send("dlq.jobs k v expires-at=soon")
 		f.create("plain")
 		f.send("plain k v deliver-at=tomorrow expires-at=soon")
 		f.wantError(f.alter("plain", "moldau.delay.target=jobs"), kerr.InvalidConfig)

@@ -22,6 +22,8 @@ func (p *produceRequest) checkQueueRules(r *replica.Replica, b record.Batch) (in
 	switch queue := &r.Log().Config().Queue; {
 	case extension.IsDelayProducer(b.ProducerID()):
 		return 0, nil, kafka.Errorf(kerr.InvalidRecord, "the producer ID is reserved: get one with InitProducerId")
+	case queue.Enabled && r.Log().Config().DeadLetterQueueGroupEnable:
+		return 0, nil, nil // Dead letters keep their headers, and a rejection would drop them.
 	case queue.Enabled:
 		bad, err := delay.CheckQueued(r.TopicPartition().Topic, b)
 		return 0, bad, err
