@@ -666,3 +666,12 @@ func TestCopiedConnectorOfAJavaWorkerIsMarked(t *testing.T) {
 		t.Errorf("the copies have the headers %v and %v", copies[0].Headers, copies[1].Headers)
 	}
 }
+
+func TestMirrorLeavesOutDelayTopics(t *testing.T) {
+	c := startClusters(t)
+	c.source.CreateTopic("later", 1, "moldau.delay.target=z")
+	c.source.CreateTopic("z", 1, "moldau.queue.enable=true")
+	c.produce("z", 0, 0, 1)
+	c.awaitAlert(c.run("MirrorSource", 0, 1), "topics_not_mirrored", "later is a delay topic")
+	c.target.WantRecords("east.z", "0")
+}

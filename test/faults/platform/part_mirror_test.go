@@ -57,5 +57,6 @@ func startMirror(p *platform) {
 // mirrorAllTopics removes the mirror's list of topics. The standby must not start the production connectors.
 // The test decodes the copies with the schemas of the production cluster, so the standby needs none.
 func mirrorAllTopics(p *platform) {
-	p.connectorNamed(mirrorConnector).alter(settings{"topics": nil, "topics.exclude": "_schemas," + auditTopic})
+	excluded := `_schemas,.*\.delayed,` + auditTopic
+	p.connectorNamed(mirrorConnector).alter(settings{"topics": nil, "topics.exclude": excluded})
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -32,6 +33,7 @@ func (s *source) refreshTopics(ctx context.Context) (failure error) {
 	if err != nil {
 		return s.to.failed(err, "list the topics")
 	}
+	previous := s.topics
 	s.topics = nil
 	s.task.Monitor.SetAlert("schemas_not_mirrored", s.warnOfSchemas(sources))
 	for _, topic := range sources.Sorted() {
@@ -41,6 +43,9 @@ func (s *source) refreshTopics(ctx context.Context) (failure error) {
 		err := s.from.failed(topic.Err, "look up the topic %s", topic.Topic)
 		if err == nil {
 			err = s.authorizeCopy(ctx, s.remote(topic.Topic))
+		}
+		if _, isChecked := slices.BinarySearch(previous, topic.Topic); err == nil && !isChecked {
+			err = s.rejectDelayTopic(ctx, topic.Topic)
 		}
 		if err == nil && !s.task.IsDryRun {
 			err = s.ensureRemote(ctx, topic, len(targets[s.remote(topic.Topic)].Partitions))
@@ -62,6 +67,22 @@ func (s *source) refreshTopics(ctx context.Context) (failure error) {
 	}
 	s.task.Monitor.SetActivity(activity)
 	return failure
+}
+
+// rejectDelayTopic returns an error for a delay topic. Its copy would deliver each record a second time, and would end
+// the task by rejecting the brokers' own records.
+func (s *source) rejectDelayTopic(ctx context.Context, topic string) error {
+	configs, err := s.from.describeConfigs(ctx, topic)
+	if errors.Is(err, kerr.TopicAuthorizationFailed) {
+		return nil // The mirror needs no DescribeConfigs if the copy exists.
+	}
+	for _, c := range configs {
+		if c.Key == "moldau.delay.target" && c.MaybeValue() != "" {
+			return fmt.Errorf("%s is a delay topic, whose copy would deliver each record again: add it to "+
+				"topics.exclude, or copy its waiting records with 'moldau mirrors'", topic)
+		}
+	}
+	return err
 }
 
 // topicKind holds the properties of a source topic that change how it is copied.
