@@ -189,6 +189,8 @@ func (f *mirrorsFailback) savedLines(plan *admin.FailbackPlan, files []*discardF
 		if file.Kind == committedKind {
 			lines = append(lines, "If you still need these records, append them in the source:",
 				"  moldau produce -i json -f "+human.ShellQuote(file.Path)+" "+f.sourceFlags(plan))
+		} else if file.Kind == deliveredKind {
+			lines = append(lines, "The source's delay topics normally deliver these too. Append only the missing ones.")
 		}
 	}
 	return lines

@@ -15,6 +15,8 @@ import (
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/client/recordjson"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
+	"moldau.dev/moldau/internal/kafka/queueheader"
 	"moldau.dev/moldau/internal/schema/serde"
 )
 
@@ -23,6 +25,10 @@ const partialSuffix = ".partial"
 
 // committedKind is the Kind of the file that is safe to produce again.
 const committedKind = "committed"
+
+// deliveredKind is the Kind of the file with the records that delay topics have delivered. The source's copy of a delay
+// topic delivers them too.
+const deliveredKind = "delivered"
 
 // discardSaver is an admin.RecordSaver that writes files for 'moldau produce -i json'. It never overwrites a file.
 type discardSaver struct {
@@ -37,8 +43,8 @@ type discardSaver struct {
 // discardFile holds the saved records of one kind.
 type discardFile struct {
 	Path string `json:"path"`
-	// Kind is "committed", "uncommitted" or "internal". Only the first kind is safe to produce again. For example, a
-	// record of _schemas could replace a schema that has got the same ID since the failover.
+	// Kind is "committed", "uncommitted", "delivered" or "internal". Only the first kind is safe to produce again. For
+	// example, a record of _schemas could replace a schema that has got the same ID since the failover.
 	Kind    string `json:"kind"`
 	Records int64  `json:"records"`
 
@@ -69,13 +75,20 @@ func createDurableDir(fsys vfs.FS, dir string) error {
 	return fsys.SyncDir(parent)
 }
 
+// isDelayState reports whether a record is the outbox or a receipt of a delay topic, which only brokers may write.
+func isDelayState(r *kgo.Record) bool {
+	return string(r.Key) == "__delay.outbox" || len(r.Headers) == 1 && r.Headers[0].Key == queueheader.Receipt
+}
+
 // Save implements admin.RecordSaver.
 func (s *discardSaver) Save(r *kgo.Record, isOpen bool) (err error) {
 	kind := committedKind
 	if isOpen {
 		kind = "uncommitted"
-	} else if kafka.IsInternal(r.Topic) {
+	} else if kafka.IsInternal(r.Topic) || isDelayState(r) {
 		kind = "internal"
+	} else if extension.IsDelayProducer(kafka.ProducerID(r.ProducerID)) {
+		kind = deliveredKind
 	}
 	f := s.files[kind]
 	if f == nil {

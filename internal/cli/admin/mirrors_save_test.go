@@ -11,6 +11,8 @@ import (
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/client/recordjson"
+	"moldau.dev/moldau/internal/kafka/extension"
+	"moldau.dev/moldau/internal/kafka/queueheader"
 	"moldau.dev/moldau/internal/schema/serde"
 )
 
@@ -32,5 +34,20 @@ func TestDiscardedRecordsSurviveAPowerFailure(t *testing.T) {
 		if err != nil || r.Key != nil || string(r.Value) != "\xff"+f.Kind {
 			t.Errorf("%s has %q: %v", f.Path, text, err)
 		}
+	}
+}
+
+func TestDelayedDeliveriesAreNotSavedForProducingAgain(t *testing.T) {
+	saver := must.Get(newDiscardSaver(memfs.New(), "/saved", "west", time.Now()))
+	defer saver.close()
+	for _, r := range []*kgo.Record{
+		{Topic: "jobs", ProducerID: int64(extension.FirstDelayProducerID)},
+		{Topic: "later", Key: []byte("__delay.outbox")},
+		{Topic: "later", Headers: []kgo.RecordHeader{{Key: queueheader.Receipt, Value: []byte("0")}}},
+	} {
+		must.OK(t, saver.Save(r, false))
+	}
+	if saver.files[committedKind] != nil || len(saver.files) != 2 {
+		t.Errorf("got the files %v, want only delivered and internal", saver.files)
 	}
 }

@@ -183,6 +183,7 @@ func (cl *Client) checkPromotion(
 		isFailure = slices.ContainsFunc(report.Topics, func(o mirrortag.Outcome) bool { return isNew(o.Topic) })
 	} else if len(report.Late) > 0 {
 		err = lateRecordsError(report.Late)
+		cl.warnOfLateDeliveries(ctx, report.Late)
 		isFailure = slices.ContainsFunc(report.Late, func(l LateRecords) bool { return isNew(l.Topic) })
 	}
 	var failed failures
@@ -192,6 +193,17 @@ func (cl *Client) checkPromotion(
 		cl.warnf("%v", err)
 	}
 	return failed.partialError()
+}
+
+// warnOfLateDeliveries names the topics whose late records can come from a delay topic that now runs in both clusters.
+func (cl *Client) warnOfLateDeliveries(ctx context.Context, late []LateRecords) {
+	topics, _ := cl.ListDelayTopics(ctx) // The late records are reported even if this fails.
+	for _, t := range topics {
+		if slices.ContainsFunc(late, func(l LateRecords) bool { return l.Topic == t.Topic || l.Topic == t.Target }) {
+			cl.warnf("do not copy the new records of %s and %s, because both clusters deliver the waiting records; "+
+				"a failback in the source saves the records of producers separately", t.Target, t.Topic)
+		}
+	}
 }
 
 func findLateRecords(outcomes []mirrortag.Outcome, differences []mirrortag.Difference) (late []LateRecords) {
