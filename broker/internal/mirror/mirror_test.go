@@ -561,3 +561,19 @@ func TestCommitFromBeforeAFailbackIsReplaced(t *testing.T) {
 		})
 	}
 }
+
+func TestTargetIsNotPromotedWithoutItsDelayTopic(t *testing.T) {
+	source, standby := startPair(t, "moldau.queue.enable=true")
+	source.CreateTopic("a.delayed", 1, "moldau.delay.target=a")
+	spec := source.spec()
+	spec.Topics.Include = []string{"a"}
+	must.OK(t, standby.admin.PutMirror(t.Context(), mirrortag.PutArgs{Spec: *spec, Create: true}))
+	standby.awaitProblem("wait in a.delayed are not copied")
+	must.OK(t, standby.admin.PutMirror(t.Context(), mirrortag.PutArgs{Spec: *source.spec()}))
+	standby.awaitEnd("a.delayed", 0)
+	selection := mirrortag.Selection{Mirror: east.Mirror, Topics: []string{"a"}}
+	_, err := standby.admin.PromoteMirror(t.Context(), admin.StopMirrorRequest{Selection: selection})
+	if !strings.Contains(fmt.Sprint(err), "promoted together") {
+		t.Errorf("got %v, want a blocked promotion", err)
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -17,6 +18,7 @@ import (
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
@@ -111,12 +113,30 @@ func (c *readinessCheck) run(ctx context.Context) error {
 	}
 	ends := c.readEnds(ctx)
 	for topic, state := range c.service.image().TopicsOfMirror(c.name) {
+		c.checkDelayPair(topic.Name)
 		if c.selects(topic.Name) {
 			e, message, hint := c.checkTopic(topic, state.State, ends)
 			c.add(e, mirrortag.Problem{Topic: topic.Name, Message: message, Hint: hint})
 		}
 	}
 	return cmp.Or(c.checkGroups(ctx, groups), c.checkNewPartitions(ctx))
+}
+
+// checkDelayPair blocks a promotion that separates a delay topic from its target. The records that became due before
+// the second promotion would be lost or repeated.
+func (c *readinessCheck) checkDelayPair(topic string) {
+	image := c.service.image()
+	target := strings.TrimSpace(image.TopicConfig(topic)[config.DelayTargetKey])
+	isCopied := func(name string) bool {
+		t := image.MirroredTopic(name)
+		return t.Mirror == c.name && t.State == mirrortag.Mirroring
+	}
+	if isCopied(topic) && isCopied(target) && c.selects(topic) != c.selects(target) {
+		c.add(blocks, mirrortag.Problem{
+			Topic: topic, Message: "the delay topic " + topic + " and its target must be promoted together",
+			Hint: "pass --topic " + topic + " --topic " + target,
+		})
+	}
 }
 
 // checkTopic compares a topic with the source's ends before and after the quiet period.

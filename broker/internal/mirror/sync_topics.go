@@ -53,6 +53,7 @@ func (r *round) copyTopics(ctx context.Context) error {
 	var changes []metadata.MirroredTopicChange
 	for _, name := range followed {
 		r.checkReplicas(image, name)
+		r.checkDelayTopic(image, name)
 		if change := r.newChange(image, name); isBehind(image.Topic(name), change.SourceEpochs) {
 			changes = append(changes, change)
 		}
@@ -221,6 +222,27 @@ func (r *round) checkReplicas(image *metadata.Image, name string) {
 			Topic: name, Message: "the topic " + name + " has only one replica in this cluster",
 			Hint: "raise its replication factor",
 		}, harmless})
+	}
+}
+
+// isQueue reports whether the overrides of a topic let it receive delayed records.
+func isQueue(overrides map[string]string) bool {
+	return strings.EqualFold(overrides["moldau.queue.enable"], "true")
+}
+
+// checkDelayTopic reports a target whose delay topic is neither copied nor excluded. It knows only the conventional
+// name, because the mirror does not read the settings of topics that it does not select.
+func (r *round) checkDelayTopic(image *metadata.Image, target string) {
+	name := target + ".delayed"
+	if r.topology.topics[name] == nil || !isQueue(image.TopicConfig(target)) || r.selectsTopic(name) ||
+		image.MirroredTopic(name).State != "" {
+		return
+	}
+	if isAllowed, _ := (mirrortag.Filter{Exclude: r.definition.Spec.Topics.Exclude}).Compile(); isAllowed(name) {
+		r.problems = append(r.problems, problem{mirrortag.Problem{
+			Topic: target, Message: "the records that wait in " + name + " are not copied",
+			Hint: "add it to --topic or --exclude-topic with 'moldau mirrors alter " + r.name + "'",
+		}, blocks})
 	}
 }
 
