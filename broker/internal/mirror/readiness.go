@@ -170,7 +170,12 @@ func (c *readinessCheck) checkTopic(
 	case message != "":
 		return delays, message, ""
 	case isWritten:
-		return delays, "the topic " + topic.Name + " still receives records in the source", "stop its producers"
+		hint = "stop its producers"
+		if image := c.service.image(); image.IsDelayTopic(topic.Name) || isQueue(image.TopicConfig(topic.Name)) {
+			hint += "; to pause delayed deliveries, set moldau.queue.enable=false on their target in the source, " +
+				"and set it to true here after the promotion"
+		}
+		return delays, "the topic " + topic.Name + " still receives records in the source", hint
 	case missing > 0:
 		return delays, fmt.Sprintf("the topic %s lacks %d records", topic.Name, missing), ""
 	}
