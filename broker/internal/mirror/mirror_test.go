@@ -577,3 +577,13 @@ func TestTargetIsNotPromotedWithoutItsDelayTopic(t *testing.T) {
 		t.Errorf("got %v, want a blocked promotion", err)
 	}
 }
+
+func TestCopyOfAQueueIgnoresTheDisklessDefault(t *testing.T) {
+	t.Parallel()
+	source, standby := startSite(t, 1), startSite(t, 1, "moldau.store.url="+t.TempDir(), "log.diskless.enable=true")
+	source.CreateTopic("a", 1, "moldau.queue.enable=true")
+	standby.mirror(source)
+	standby.awaitEnd("a", 0)
+	standby.failover()
+	must.Get(standby.admin.EnableDelays(t.Context(), "a"))
+}

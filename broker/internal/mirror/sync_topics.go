@@ -362,6 +362,9 @@ func (r *round) translateConfigs(
 			overrides[c.Name] = *c.Value
 		}
 	}
+	if isNew && isQueue(overrides) && defaults["diskless.enable"] == "true" && overrides["diskless.enable"] == "" {
+		overrides["diskless.enable"] = "false" // A delay topic delivers nothing to a diskless target.
+	}
 	if _, ok := overrides["diskless.enable"]; ok && broker.ValidateTopic(nil, overrides) != nil {
 		delete(overrides, "diskless.enable") // A store that only Kafka's settings configure has no diskless topics.
 	}
