@@ -66,6 +66,8 @@ func TestProduceAndConsumeUseRegistrySchemas(t *testing.T) {
 			"failed: t-0@0: value: .*schema 1",
 		},
 		{"share consume q t -n 1 --value-as schema -o full", "", `delivery=2 .* {"n":9007199254740993}\n`},
+		{"delayed enable t", "", "created"},
+		{`produce t.delayed {"n":4} -H deliver-after=1h`, "", "1 record to t.delayed"},
 	})
 }
 

@@ -83,8 +83,7 @@ func (s *schedule) prepare(ctx context.Context, env *cmdline.Env, client *kgo.Cl
 	return topic, nil
 }
 
-// apply adds the headers to a record, and directs it to the delay topic. The caller must encode the record first,
-// because the schemas belong to the target.
+// apply adds the headers to a record.
 func (s *schedule) apply(r *kgo.Record, now func() time.Time) {
 	if len(s.ms) == 0 {
 		return
@@ -102,8 +101,5 @@ func (s *schedule) apply(r *kgo.Record, now func() time.Time) {
 	if lifetime, ok := s.ms[expiresAfterFlag]; ok {
 		due := max(s.ms[queueheader.DeliverAt], now().UnixMilli()+s.ms[queueheader.DeliverAfter])
 		set(queueheader.ExpiresAt, due+lifetime)
-	}
-	if s.delayTopic != "" {
-		r.Topic = s.delayTopic
 	}
 }

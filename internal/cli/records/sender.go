@@ -45,6 +45,8 @@ type recordOverrides struct {
 // sender writes records to topics. One goroutine calls send and then finish. The client calls onResult from its own
 // goroutine.
 type sender struct {
+	// targets holds the target of each delay topic. Only the sending goroutine uses it.
+	targets    map[string]string
 	schedule   schedule
 	env        *cmdline.Env
 	client     *kgo.Client
@@ -112,6 +114,7 @@ func newSender(env *cmdline.Env, conn *cmdline.Connection, stamp recordOverrides
 		explain:   conn.Explain,
 		retries:   retryLogger{next: conn.Logger()},
 		line:      env.NewProgress(),
+		targets:   map[string]string{},
 		topics:    map[string]int{},
 		limits:    batchLimits{byTopic: map[string]int32{}},
 		failed:    make(chan struct{}),
@@ -161,9 +164,11 @@ func (s *sender) send(r *kgo.Record) error {
 		return cmdline.WithHint(err, "add partitions with 'moldau topics add-partitions', or pass --repartition to "+
 			"ignore the partitions of JSON records")
 	}
+	r.Topic = cmp.Or(s.targets[topic], r.Topic) // The schemas belong to the target.
 	if err := s.codec.encode(r); err != nil {
 		return fmt.Errorf("record %d: %w", s.sent, err)
 	}
+	r.Topic = topic
 	s.schedule.apply(r, s.env.Now)
 	number := s.sent
 	s.producer.Produce(s.writeCtx, r, func(r *kgo.Record, err error) { s.onResult(number, r, err) })
@@ -270,7 +275,7 @@ func (s *sender) prepareTopic(ctx context.Context, topic string) (partitions int
 		}
 		return 0, err
 	}
-	s.limits.set(topic, s.maxMessageBytes(ctx, topic))
+	s.readSettings(ctx, topic)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.topics[topic] = len(details[topic].Partitions)
@@ -278,24 +283,22 @@ func (s *sender) prepareTopic(ctx context.Context, topic string) (partitions int
 	return s.topics[topic], nil
 }
 
-// maxMessageBytes returns the topic's max.message.bytes. It falls back to a default on errors, because a producer may
-// not have permission to describe the configuration.
-func (s *sender) maxMessageBytes(ctx context.Context, topic string) int32 {
+// readSettings reads the topic's max.message.bytes and moldau.delay.target. It keeps the defaults on errors, because a
+// producer may not have permission to describe the configuration.
+func (s *sender) readSettings(ctx context.Context, topic string) {
 	configs, err := s.admin.DescribeTopicConfigs(ctx, topic)
 	if err != nil || len(configs) != 1 || configs[0].Err != nil {
-		return defaultMaxBatch
+		return
 	}
 	for _, c := range configs[0].Configs {
-		if c.Key != "max.message.bytes" || c.Value == nil {
-			continue
-		}
-		if n, err := strconv.ParseInt(*c.Value, 10, 32); err == nil {
+		if c.Key == "moldau.delay.target" {
+			s.targets[topic] = c.MaybeValue()
+		} else if n, err := strconv.ParseInt(c.MaybeValue(), 10, 32); err == nil && c.Key == "max.message.bytes" {
 			// Clamp max.message.bytes to the range of batch sizes that franz-go accepts, leaving room for the request
 			// overhead.
-			return int32(min(max(n, 512), maxRecordSize-4096))
+			s.limits.set(topic, int32(min(max(n, 512), maxRecordSize-4096)))
 		}
 	}
-	return defaultMaxBatch
 }
 
 // onResult handles the result of a produced record.
