@@ -13,10 +13,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/vfs"
+	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/client/recordjson"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension"
-	"moldau.dev/moldau/internal/kafka/queueheader"
 	"moldau.dev/moldau/internal/schema/serde"
 )
 
@@ -75,17 +75,12 @@ func createDurableDir(fsys vfs.FS, dir string) error {
 	return fsys.SyncDir(parent)
 }
 
-// isDelayState reports whether a record is the outbox or a receipt of a delay topic, which only brokers may write.
-func isDelayState(r *kgo.Record) bool {
-	return string(r.Key) == "__delay.outbox" || len(r.Headers) == 1 && r.Headers[0].Key == queueheader.Receipt
-}
-
 // Save implements admin.RecordSaver.
 func (s *discardSaver) Save(r *kgo.Record, isOpen bool) (err error) {
 	kind := committedKind
 	if isOpen {
 		kind = "uncommitted"
-	} else if kafka.IsInternal(r.Topic) || isDelayState(r) {
+	} else if kafka.IsInternal(r.Topic) || admin.IsDelayState(r) {
 		kind = "internal"
 	} else if extension.IsDelayProducer(kafka.ProducerID(r.ProducerID)) {
 		kind = deliveredKind

@@ -20,6 +20,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/delaytag"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 	"moldau.dev/moldau/internal/kafka/fetch"
+	"moldau.dev/moldau/internal/kafka/queueheader"
 )
 
 const (
@@ -68,6 +69,11 @@ func (cl *Client) EnableDelays(ctx context.Context, topic string) (_ []ChangedTo
 		}
 		return nil
 	})
+}
+
+// IsDelayState reports whether a record is the outbox or a receipt of a delay topic, which only brokers may write.
+func IsDelayState(r *kgo.Record) bool {
+	return string(r.Key) == "__delay.outbox" || len(r.Headers) == 1 && r.Headers[0].Key == queueheader.Receipt
 }
 
 // withoutResult turns a partial failure into its first error, for an operation that cannot continue after it.

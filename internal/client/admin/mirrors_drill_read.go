@@ -80,7 +80,7 @@ func (d *drill) checkGroups(ctx context.Context, c *DrillCheck) error {
 func (d *drill) sample(r *kgo.Record) error {
 	const prefixSize = 5
 	for subject, data := range map[string][]byte{r.Topic + "-key": r.Key, r.Topic + "-value": r.Value} {
-		if kafka.IsInternal(r.Topic) || len(data) < prefixSize || data[0] != 0 {
+		if kafka.IsInternal(r.Topic) || IsDelayState(r) || len(data) < prefixSize || data[0] != 0 {
 			continue
 		}
 		if id := int32(binary.BigEndian.Uint32(data[1:])); id > 0 {
