@@ -95,11 +95,15 @@ func (cl *Client) findShareGroup(ctx context.Context, name string) (*client.Grou
 func (cl *Client) settingsOf(
 	ctx context.Context, kind kmsg.ConfigResourceType, name string,
 ) (map[string]string, error) {
-	r := ConfigResource{kind, name}
+	entries, err := cl.entriesOf(ctx, ConfigResource{kind, name})
+	return configValues(entries), err
+}
+
+func (cl *Client) entriesOf(ctx context.Context, r ConfigResource) ([]ConfigEntry, error) {
 	described, rejected, err := cl.sendDescribeConfigs(ctx, new(kmsg.DescribeConfigsRequest), nil, []ConfigResource{r})
 	var failed failures
 	failed.add(cmp.Or(err, rejected[r]), "describe the settings of %s", r)
-	return configValues(described[r]), firstError(nil, failed)
+	return described[r], firstError(nil, failed)
 }
 
 // requestLike returns a request for a topic with the partition count, the durability and the size limit of model. It
@@ -118,16 +122,18 @@ func (cl *Client) requestLike(
 	for _, p := range t.Partitions {
 		replicas = min(replicas, len(p.Replicas)) // A partition has additional replicas while it moves.
 	}
-	settings, err = cl.settingsOf(ctx, kmsg.ConfigResourceTypeTopic, model)
-	for _, key := range []string{minISR, "max.message.bytes", "remote.storage.enable"} {
-		if value, ok := settings[key]; ok {
-			configs = append(configs, Config{key, &value})
+	entries, err := cl.entriesOf(ctx, ConfigResource{kmsg.ConfigResourceTypeTopic, model})
+	for _, e := range entries {
+		// If model follows the default, backups must begin to cover both topics when the cluster gets a store.
+		isOwnTiering := e.Key == "remote.storage.enable" && e.SourceCode == kmsg.ConfigSourceDynamicTopicConfig
+		if e.Key == minISR || e.Key == "max.message.bytes" || isOwnTiering {
+			configs = append(configs, Config{e.Key, e.Value})
 		}
 	}
 	return CreateTopicsRequest{
 		Names: []string{name}, Partitions: int32(len(t.Partitions)), ReplicationFactor: int16(replicas),
 		Configs: configs, IfNotExists: true,
-	}, settings, err
+	}, configValues(entries), err
 }
 
 // newProducer returns a client that writes each record to the partition that the record names.
