@@ -175,10 +175,7 @@ func (s *Service) openStore(name string) (_ localstore.Store, err error) {
 			return nil, err
 		}
 	}
-	if store := s.db.Open(name); store != nil {
-		return store, nil
-	}
-	return nil, errors.New("the previous replica of the partition is still stopping")
+	return s.db.Open(name)
 }
 
 func (s *Service) useDB(use func(localstore.DB) error) {

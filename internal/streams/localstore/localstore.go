@@ -15,8 +15,8 @@ type Opener func(dir string, logger *slog.Logger) (DB, error)
 
 // DB holds stores whose content can be rebuilt. It is safe for concurrent use.
 type DB interface {
-	// Open opens or creates a store. It returns nil if the store is already open.
-	Open(name string) Store
+	// Open opens or creates a store. It fails if the store is already open.
+	Open(name string) (Store, error)
 	// Flush starts to write the committed changes to disk.
 	Flush() error
 	// RemoveUnused deletes the stores that have not been open since the given time.
@@ -47,7 +47,7 @@ func Memory(string, *slog.Logger) (DB, error) { return memoryDB{}, nil }
 
 type memoryDB struct{}
 
-func (memoryDB) Open(string) Store            { return &memoryStore{memstore.New()} }
+func (memoryDB) Open(string) (Store, error)   { return &memoryStore{memstore.New()}, nil }
 func (memoryDB) Flush() error                 { return nil }
 func (memoryDB) RemoveUnused(time.Time) error { return nil }
 func (memoryDB) Close() error                 { return nil }

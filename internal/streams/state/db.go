@@ -32,8 +32,8 @@ type Options struct {
 	// FS replaces the operating system's file system in tests.
 	FS     vfs.FS
 	Logger *slog.Logger
-	// survivesCorruption makes the read of a damaged file return an error instead of ending the process.
-	survivesCorruption bool
+	// adjust, if not nil, changes the configuration of Pebble.
+	adjust func(*pebble.Options)
 }
 
 // These divisors split Options.Memory. The memtables are part of the block cache's share. They are small, because their
@@ -110,8 +110,8 @@ func Open(dir string, options Options) (*DB, error) {
 		MaxManifestFileSize: 128 << 10,
 	}
 	config.Levels[0].FilterPolicy = bloom.FilterPolicy(10)
-	if options.survivesCorruption {
-		config.EventListener.DataCorruption = func(pebble.DataCorruptionInfo) {}
+	if options.adjust != nil {
+		options.adjust(config)
 	}
 	p, err := pebble.Open(dir, config)
 	if err != nil {

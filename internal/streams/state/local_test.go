@@ -1,11 +1,18 @@
 package state
 
 import (
+	"crypto/rand"
 	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"moldau.dev/moldau/internal/base/must"
 )
@@ -16,7 +23,7 @@ func TestLocalStoreKeepsCommitsAndIsEmptyAfterDamage(t *testing.T) {
 	reopen := func(clears bool, value string) (string, error) {
 		db := must.Get(OpenLocal(dir, slog.New(slog.DiscardHandler)))
 		defer func() { must.OK(t, db.Close()) }()
-		s := db.Open("s")
+		s := must.Get(db.Open("s"))
 		defer s.Close()
 		if clears {
 			must.OK(t, s.Clear())
@@ -38,4 +45,70 @@ func TestLocalStoreKeepsCommitsAndIsEmptyAfterDamage(t *testing.T) {
 	if got, err := reopen(false, "4"); got != "" || err != nil {
 		t.Errorf("after the damage: got %q and %v, want an empty store", got, err)
 	}
+	must.OK(t, os.Remove(must.Get(filepath.Glob(filepath.Join(dir, "*.sst")))[0]))
+	if got, err := reopen(false, "5"); got != "" || err != nil {
+		t.Errorf("after the loss of a file: got %q and %v, want an empty store", got, err)
+	}
+}
+
+func TestLocalDatabaseIsReplacedWhenAReadFindsDamage(t *testing.T) {
+	l := &localDB{fs: vfs.Default, dir: t.TempDir(), logger: slog.New(slog.DiscardHandler)}
+	s, other := must.Get(l.Open("s")), must.Get(l.Open("other"))
+	for range 5000 {
+		s.Set([]byte(rand.Text()), nil)
+	}
+	must.OK(t, errors.Join(s.Commit(), l.db.pebble.Flush()))
+	files := must.Get(filepath.Glob(filepath.Join(l.dir, "*.sst")))
+	file := must.Get(os.OpenFile(files[len(files)-1], os.O_WRONLY, 0))
+	must.Get(file.WriteAt([]byte("damage"), 50_000))
+	must.OK(t, file.Close())
+	scanAll := func() error {
+		for key := range s.Scan(nil, []byte{0xff}) {
+			s.Get(key)
+		}
+		defer s.Close()
+		return s.Err()
+	}
+	if scanAll() == nil || other.Err() == nil {
+		t.Error("a store has not failed")
+	}
+	if _, err := l.Open("s"); !errors.Is(err, errDamaged) {
+		t.Fatalf("while another store is open: got %v, want errDamaged", err)
+	}
+	other.Close()
+	s = must.Get(l.Open("s"))
+	must.OK(t, errors.Join(scanAll(), l.Close()))
+}
+
+// fillableFS has no free space until it has been asked fullFor times.
+type fillableFS struct {
+	vfs.FS
+	fullFor atomic.Int32
+}
+
+func (fs *fillableFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	if fs.fullFor.Add(-1) >= 0 {
+		return vfs.DiskUsage{}, nil
+	}
+	return vfs.DiskUsage{AvailBytes: minFreeBytes}, nil
+}
+
+func TestLocalDatabaseSurvivesAFullDisk(t *testing.T) {
+	fs := &fillableFS{}
+	fs.FS = errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if fs.fullFor.Load() > 0 && op.Kind == errorfs.OpFileWrite && strings.Contains(op.Path, "MANIFEST") {
+			return syscall.ENOSPC
+		}
+		return nil
+	}))
+	l := &localDB{fs: fs, dir: "index", logger: slog.New(slog.DiscardHandler)}
+	fs.fullFor.Store(1)
+	if _, err := l.Open("s"); err == nil {
+		t.Fatal("a store was opened on a full disk")
+	}
+	s := must.Get(l.Open("s"))
+	fs.fullFor.Store(1)
+	must.OK(t, errors.Join(s.Commit(), l.db.pebble.Flush()))
+	s.Close()
+	must.OK(t, l.Close())
 }
