@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"strconv"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/sim"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/delaytag"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -47,8 +49,10 @@ func runDelaySeed(t *testing.T, seed uint64) {
 		l.tier = eagerTier
 		l.tier.backups = true
 	}
-	choices := selectFaults(rng, l, "kill,restart,restart storm,disk error,new disk,full outage,pause,partition,"+
-		"one-way partition,delay and reorder,resets,preferred election,power failure,blackout,reassignment")
+	choices := selectFaults(rng, l, *only)
+	if len(choices) == 0 {
+		return
+	}
 	old := startCluster(t, l)
 	var survivor *memstore.Store
 	old.runUnderLoad(rng, []workload{keptRecords, delayedRecords, backups}, func() {
@@ -79,6 +83,14 @@ func runDelaySeed(t *testing.T, seed uint64) {
 	totals.restores.Add(1)
 }
 
+// preferDelayTopics returns the delay topic or its target if they exist, and otherwise the given topic.
+func (s *injection) preferDelayTopics(topic string) string {
+	if s.image().IsDelayTopic(delayTopic) {
+		return sim.Pick(s.RNG, delayTopic, targetTopic)
+	}
+	return topic
+}
+
 // scheduled is the history of one delayed record, whose value is its index in cluster.scheduled.
 type scheduled struct {
 	// due is the earliest time at which the record may be delivered.
@@ -103,7 +115,10 @@ func delayedRecords(l *load) func() error {
 	_, _, err := cl.ProducerID(l.ctx) // See load.produce.
 	l.must(err)
 	latest := map[string]int{}
-	l.repeat("scheduler", 200*time.Millisecond, func(_ context.Context, rng sim.RNG) {
+	l.repeat("scheduler", 200*time.Millisecond, func(ctx context.Context, rng sim.RNG) {
+		if rng.OneIn(30) {
+			l.scheduleInTransaction(ctx, rng)
+		}
 		first := len(l.scheduled)
 		var records []*kgo.Record
 		var removed []int
@@ -134,6 +149,32 @@ func delayedRecords(l *load) func() error {
 		l.recordSuccess("clocks")
 	})
 	return l.verifyDeliveries
+}
+
+// scheduleInTransaction schedules records without keys in a transaction that it commits, aborts or abandons.
+func (l *load) scheduleInTransaction(ctx context.Context, rng sim.RNG) {
+	cl := l.client(0, kgo.TransactionalID("scheduler"), kgo.TransactionTimeout(time.Second), kgo.ProducerLinger(0))
+	defer cl.Close()
+	if _, _, err := cl.ProducerID(ctx); err != nil || cl.BeginTransaction() != nil {
+		return
+	}
+	first := len(l.scheduled)
+	var records []*kgo.Record
+	for len(records) < 4 {
+		if r := l.randomSchedule(rng); r.Value != nil {
+			r.Key, records = nil, append(records, r)
+		}
+	}
+	ends := cl.ProduceSync(ctx, records...).FirstErr() == nil && !rng.OneIn(8)
+	commits := ends && rng.OneIn(2)
+	hasEnded := ends && cl.EndTransaction(ctx, kgo.TransactionEndTry(commits)) == nil
+	for i := first; i < len(l.scheduled); i++ {
+		s := &l.scheduled[i]
+		s.ackedAt, s.isOptional = time.Now(), !commits || !hasEnded
+		if !commits {
+			s.removedAt = time.Unix(0, 0)
+		}
+	}
 }
 
 // randomSchedule returns a cancellation, or a delayed record that it adds to the history. The keys in use change over
@@ -235,18 +276,21 @@ type indexDisk struct {
 }
 
 func (m *machine) openIndexes(string, *slog.Logger) (localstore.DB, error) {
+	if m.isIndexBroken.Load() {
+		return nil, syscall.ENOSPC
+	}
 	db, err := localstore.Memory("", nil)
 	return indexDisk{db, &m.indexes}, err
 }
 
-func (d indexDisk) Open(name string) localstore.Store {
-	s := indexStore{d.DB.Open(name), func(entries map[string][]byte) { d.saved.Store(name, entries) }}
+func (d indexDisk) Open(name string) (localstore.Store, error) {
+	s := indexStore{must.Get(d.DB.Open(name)), func(entries map[string][]byte) { d.saved.Store(name, entries) }}
 	if entries, ok := d.saved.Load(name); ok {
 		for key, value := range entries.(map[string][]byte) {
 			s.Set([]byte(key), value)
 		}
 	}
-	return s
+	return s, nil
 }
 
 type indexStore struct {

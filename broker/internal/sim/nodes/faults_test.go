@@ -396,9 +396,7 @@ func (s *injection) reassignment() {
 		if s.tier.enabled && s.OneIn(2) {
 			topic = sim.Pick(s.RNG, compactedTopic, paymentsTopic, kafka.RemoteLogMetadataTopic)
 		}
-		if s.image().IsDelayTopic(delayTopic) {
-			topic = sim.Pick(s.RNG, delayTopic, targetTopic)
-		}
+		topic = s.preferDelayTopics(topic)
 		partition := s.Int32N(partitions)
 		var replicas []int32
 		for _, m := range sim.Sample(s.RNG, sim.Pick(s.RNG, 0, 2, 3, 3, 3), s.brokers) {
@@ -420,6 +418,7 @@ func (s *injection) logDirMove() {
 		if s.tier.enabled && s.OneIn(2) {
 			topic = sim.Pick(s.RNG, compactedTopic, paymentsTopic, expiringTopic)
 		}
+		topic = s.preferDelayTopics(topic)
 		_, err := s.admin.AlterAllReplicaLogDirs(s.active, kadm.AlterReplicaLogDirsReq{dir: {topic: {0: {}}}})
 		s.logEvent("move %s-0 to %s: %v", topic, dir, err)
 	}

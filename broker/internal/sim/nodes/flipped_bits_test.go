@@ -48,6 +48,7 @@ func (s *injection) flipBit() bool {
 	}
 	tp := kafka.TopicPartition{Topic: sim.Pick(s.RNG, keptTopic, trimmedTopic, balancesTopic,
 		kafka.ConsumerOffsetsTopic, kafka.TransactionStateTopic)}
+	tp.Topic = s.preferDelayTopics(tp.Topic)
 	l, ok := parts.Logs.Log(tp)
 	if p := s.image().Partition(tp); !ok || p == nil || len(p.ISR) < 2 {
 		return false

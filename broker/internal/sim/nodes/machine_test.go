@@ -39,6 +39,7 @@ type machine struct {
 	// bootClockError is the initial clockError of the next process.
 	bootClockError atomic.Int64
 	indexes        sync.Map
+	isIndexBroken  atomic.Bool
 
 	mu      sync.Mutex // mu guards the fields below.
 	disk    *memfs.FS
