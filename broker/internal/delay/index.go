@@ -139,8 +139,10 @@ func (x *index) advance(ctx context.Context) (hasAdvanced bool, err error) {
 		x.emptyAt = time.Now()
 		_, x.emptyIn, _ = x.replica.Leadership()
 		if log.HasOffloaded() && !x.mayReadTier(log) {
+			log.SetIndexEnd(log.LastStableOffset()) // Otherwise the follower would never offload again.
 			return false, errNotOnDisk
 		}
+		log.SetIndexEnd(0)
 	}
 	end := log.LastStableOffset()
 	if x.schedule.Next < end {

@@ -354,7 +354,9 @@ func (t *term) offload(ctx context.Context, s *logState) error {
 				return err
 			}
 		}
-		end = min(end, l.IndexLimit())
+		if urgent == 0 { // A full disk or a damaged segment also stops the index of a delay topic.
+			end = min(end, l.IndexLimit())
+		}
 		if l != log || end <= s.local[0].start {
 			return nil
 		}
