@@ -38,6 +38,16 @@ type leader struct {
 	producer kafka.ProducerID
 	// nextRound is the earliest time at which more records are moved to the outbox.
 	nextRound time.Time
+	// goal is nil unless an attempt to apply the log has failed.
+	goal *goal
+}
+
+// goal is a reading of the clock, and the log end offset after it.
+type goal struct {
+	epoch    kafka.LeaderEpoch
+	clockErr error
+	now      time.Time
+	end      kafka.Offset
 }
 
 func (l *leader) newProducer() {
@@ -52,28 +62,28 @@ func (l *leader) newProducer() {
 func (l *leader) step() error {
 	_, epoch, isLeader := l.replica.Leadership()
 	if !isLeader || l.replica.AwaitsRecovery() || l.replica.CheckWritable() != nil {
+		l.goal = nil
 		return l.follow()
 	}
-	clockErr := l.checkClock()
-	now := l.opts.Clock.Passed()
-	if err := l.catchUp(l.replica.Log().LogEndOffset()); err != nil {
+	now, err := l.applyLog(epoch)
+	if err != nil {
 		return err
 	}
 	var outbox *schedule.Outbox
 	var dueMs int64
 	var isDueSoon bool
-	err := l.view(func(s *schedule.Schedule) {
+	err = l.view(func(s *schedule.Schedule) {
 		l.beginRound(s, epoch)
 		outbox = s.Outbox
 		dueMs, isDueSoon = s.NextDue(now.Add(pollInterval).UnixMilli())
 	})
-	switch err = cmp.Or(err, clockErr); {
+	switch {
 	case err != nil:
 		return err
 	case l.opts.IsPaused():
 		return pause.For(l.ctx, linger)
 	case outbox != nil && outbox != l.sent.Load():
-		return l.send(outbox, now)
+		return l.send(outbox, l.opts.Clock.Passed())
 	case isDueSoon && dueMs <= now.UnixMilli(), !isDueSoon && outbox != nil && outbox.Count > 0:
 		return l.fillOutbox(outbox, now)
 	case isDueSoon:
@@ -82,6 +92,20 @@ func (l *leader) step() error {
 		l.await(now.Add(pollInterval).Sub(l.opts.Clock.Passed()))
 	}
 	return nil
+}
+
+// applyLog applies the whole log, and returns the time by which records are due. A retry keeps the goal of the first
+// attempt, because the last stable offset never reaches the current end of a log with overlapping transactions.
+func (l *leader) applyLog(epoch kafka.LeaderEpoch) (time.Time, error) {
+	if l.goal == nil || l.goal.epoch != epoch {
+		l.goal = &goal{epoch, l.checkClock(), l.opts.Clock.Passed(), l.replica.Log().LogEndOffset()}
+	}
+	g := l.goal
+	if err := l.catchUp(g.end); err != nil {
+		return time.Time{}, err
+	}
+	l.goal = nil
+	return g.now, g.clockErr
 }
 
 // follow only keeps the index up to date.
