@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -13,9 +12,9 @@ import (
 
 	"moldau.dev/moldau/broker/internal/delay/schedule"
 	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/kafka/extension"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 	"moldau.dev/moldau/internal/kafka/record"
 )
@@ -38,10 +37,20 @@ type leader struct {
 	producer kafka.ProducerID
 	// nextRound is the earliest time at which more records are moved to the outbox.
 	nextRound time.Time
+	// goal is nil unless an attempt to apply the log has failed.
+	goal *goal
+	// initial is an empty outbox that stands in while the log has none.
+	initial *schedule.Outbox
+	// mismatch is reported when the restart is committed. Until then, its cause may be that another broker leads.
+	mismatch DeliveryResult
 }
 
-func (l *leader) newProducer() {
-	l.producer = extension.FirstDelayProducerID + rand.N[kafka.ProducerID](extension.NumDelayProducerIDs)
+// goal is a reading of the clock, and the log end offset after it.
+type goal struct {
+	epoch    kafka.LeaderEpoch
+	clockErr error
+	now      time.Time
+	end      kafka.Offset
 }
 
 // step takes the partition's next step, or waits until there may be one.
@@ -52,29 +61,29 @@ func (l *leader) newProducer() {
 func (l *leader) step() error {
 	_, epoch, isLeader := l.replica.Leadership()
 	if !isLeader || l.replica.AwaitsRecovery() || l.replica.CheckWritable() != nil {
+		l.goal = nil
 		return l.follow()
 	}
-	clockErr := l.checkClock()
-	now := l.opts.Clock.Passed()
-	if err := l.catchUp(l.replica.Log().LogEndOffset()); err != nil {
+	now, err := l.applyLog(epoch)
+	if err != nil {
 		return err
 	}
 	var outbox *schedule.Outbox
 	var dueMs int64
 	var isDueSoon bool
-	err := l.view(func(s *schedule.Schedule) {
+	err = l.view(func(s *schedule.Schedule) {
 		l.beginRound(s, epoch)
-		outbox = s.Outbox
+		outbox = cmp.Or(s.Outbox, l.initial)
 		dueMs, isDueSoon = s.NextDue(now.Add(pollInterval).UnixMilli())
 	})
-	switch err = cmp.Or(err, clockErr); {
+	switch {
 	case err != nil:
 		return err
 	case l.opts.IsPaused():
 		return pause.For(l.ctx, linger)
-	case outbox != nil && outbox != l.sent.Load():
-		return l.send(outbox, now)
-	case isDueSoon && dueMs <= now.UnixMilli(), !isDueSoon && outbox != nil && outbox.Count > 0:
+	case outbox != l.sent.Load() && (outbox != l.initial || isDueSoon):
+		return l.send(outbox, l.opts.Clock.Passed())
+	case isDueSoon && dueMs <= now.UnixMilli(), !isDueSoon && outbox.Count > 0:
 		return l.fillOutbox(outbox, now)
 	case isDueSoon:
 		l.await(time.UnixMilli(dueMs).Sub(l.opts.Clock.Passed()))
@@ -82,6 +91,20 @@ func (l *leader) step() error {
 		l.await(now.Add(pollInterval).Sub(l.opts.Clock.Passed()))
 	}
 	return nil
+}
+
+// applyLog applies the whole log, and returns the time by which records are due. A retry keeps the goal of the first
+// attempt, because the last stable offset never reaches the current end of a log with overlapping transactions.
+func (l *leader) applyLog(epoch kafka.LeaderEpoch) (time.Time, error) {
+	if l.goal == nil || l.goal.epoch != epoch {
+		l.goal = &goal{epoch, l.checkClock(), l.opts.Clock.Passed(), l.replica.Log().LogEndOffset()}
+	}
+	g := l.goal
+	if err := l.catchUp(g.end); err != nil {
+		return time.Time{}, err
+	}
+	l.goal = nil
+	return g.now, g.clockErr
 }
 
 // follow only keeps the index up to date.
@@ -98,11 +121,16 @@ func (l *leader) beginRound(s *schedule.Schedule, epoch kafka.LeaderEpoch) {
 	if l.epoch == epoch {
 		l.replaced.Add(s.Replaced)
 		l.canceled.Add(s.Canceled)
+		l.reportMismatch()
 	} else {
-		l.epoch = epoch
-		l.newProducer()
+		l.initial = &schedule.Outbox{OutboxHeader: schedule.OutboxHeader{
+			Partition: l.name.Partition, ProducerID: firstProducer(l.replica.TopicID(), l.name.Partition),
+		}}
+		l.epoch, l.producer = epoch, successor(cmp.Or(s.Outbox, l.initial).ProducerID)
+		l.sent.Store(nil)
 	}
 	s.Replaced, s.Canceled = 0, 0
+	l.mismatch = DeliveryResult{}
 }
 
 // fillOutbox replaces the outbox, whose records the target has committed, with the records that are due, if any.
@@ -112,8 +140,8 @@ func (l *leader) fillOutbox(last *schedule.Outbox, now time.Time) error {
 		return err
 	}
 	partition := l.name.Partition % partitions
-	if last != nil && (last.Partition != partition || last.Sequence > maxSequence) {
-		l.newProducer()
+	if last.Partition != partition || last.Sequence > maxSequence {
+		l.producer = successor(last.ProducerID)
 	}
 	maxBytes := min(maxOutboxBytes, maxDeliveryBytes(l.replica.Log().Config(), target))
 	var batch record.Batch
@@ -134,6 +162,7 @@ func (l *leader) fillOutbox(last *schedule.Outbox, now time.Time) error {
 func (l *leader) send(o *schedule.Outbox, now time.Time) error {
 	tp := kafka.TopicPartition{Topic: l.target, Partition: o.Partition % max(1, l.numPartitions(l.target))}
 	d := Delivery{To: tp, OutboxHeader: o.OutboxHeader, Batch: o.Delivery(max(o.DueMs, now.UnixMilli()))}
+	d.IsTakeover = o.ProducerID != l.producer
 	var result DeliveryResult
 	_, _, err := l.targetOf(l.target)
 	switch p := l.opts.Replicas.Image().Partition(tp); {
@@ -153,29 +182,37 @@ func (l *leader) send(o *schedule.Outbox, now time.Time) error {
 		return l.restart(*o, result)
 	}
 	l.sent.Store(o)
-	if o.ProducerID == l.producer {
+	if !d.IsTakeover {
 		l.delivered.Add(int64(o.Count))
 	}
 	return pause.For(l.ctx, time.Until(l.nextRound))
 }
 
-// restart reports that one of the two logs has lost committed records, and continues with a new producer ID.
+// restart continues with a new producer ID, because one of the two logs has lost committed records.
 func (l *leader) restart(o schedule.Outbox, result DeliveryResult) error {
-	l.newProducer()
+	l.producer = successor(max(o.ProducerID, result.Latest))
 	o.ProducerID, o.Sequence = l.producer, 0
-	if result.Surplus > 0 {
+	if result.Surplus > 0 && result.Missing == 0 {
 		o.Messages, o.Count = nil, 0
 	}
 	if err := l.replica.AppendInEpoch(o.Record(), l.epoch); err != nil {
 		return err
 	}
-	l.Lost.Add(int64(result.Missing))
-	l.Repeated.Add(int64(result.Surplus))
+	l.mismatch = result
+	return nil
+}
+
+func (l *leader) reportMismatch() {
+	result := l.mismatch
+	if result == (DeliveryResult{}) {
+		return
+	}
+	l.Lost.Add(result.Missing)
+	l.Repeated.Add(result.Surplus)
 	l.opts.Logger.Error("A delay topic and its target disagree about which records have been delivered",
 		"partition", l.name.String(), "target", l.target, "lost", result.Missing, "repeated", result.Surplus,
 		"hint", "this follows an unclean election, a power failure, a mirror's failover or a recreated target; "+
 			"lost records can be read from the delay topic until it is compacted")
-	return nil
 }
 
 // Deliver is the call with which the leader of a delay topic writes to the leader of the target.
@@ -188,13 +225,17 @@ type Delivery struct {
 	To kafka.TopicPartition
 	schedule.OutboxHeader
 	Batch record.Batch
+	// IsTakeover is true for the outbox of an earlier leader. The target then also looks for later generations.
+	IsTakeover bool
 }
 
 // DeliveryResult is zero if the target has committed the records. Otherwise nothing was appended.
 type DeliveryResult struct {
 	// Missing is the number of the producer's earlier records that the target lacks. Surplus is the number of later
 	// ones that it already has.
-	Missing, Surplus int32
+	Missing, Surplus int64
+	// Latest is the last of the later producer IDs, or 0.
+	Latest kafka.ProducerID
 }
 
 // Receive implements Deliver. It blocks until the batch is committed.
@@ -206,17 +247,28 @@ func (s *Service) Receive(ctx context.Context, d Delivery) (DeliveryResult, erro
 	// Only a leader has all committed records. The leader epoch shows that this broker was one during the lookup.
 	_, epoch, _ := r.Leadership()
 	_, before := r.CommittedEnd(epoch)
-	next, isKnown := r.Log().NextSequence(d.ProducerID, 0)
+	result := d.compareWith(r.Log())
 	_, after := r.CommittedEnd(epoch)
-	switch err = cmp.Or(before, after, r.CheckWritable()); {
-	case err != nil:
-		return DeliveryResult{}, err
-	case next < d.Sequence && (isKnown || r.Log().LogStartOffset() == 0):
-		return DeliveryResult{Missing: d.Sequence - next}, nil
-	case next > d.Sequence+d.Count:
-		return DeliveryResult{Surplus: next - d.Sequence - d.Count}, nil
-	case len(d.Batch) < record.HeaderSize:
-		return DeliveryResult{}, nil
+	err = cmp.Or(before, after, r.CheckWritable())
+	if err != nil || result != (DeliveryResult{}) || len(d.Batch) < record.HeaderSize {
+		return result, err
 	}
-	return DeliveryResult{}, r.Produce(ctx, d.Batch, deliveryTimeout)
+	return result, r.Produce(ctx, d.Batch, deliveryTimeout)
+}
+
+func (d *Delivery) compareWith(target *storage.Log) (result DeliveryResult) {
+	next, isKnown := target.NextSequence(d.ProducerID, 0)
+	if isKnown || target.LogStartOffset() == 0 { // A replica may never have had the records of an unknown producer.
+		result.Missing, result.Surplus = int64(max(0, d.Sequence-next)), int64(max(0, next-d.Sequence-d.Count))
+	}
+	if !d.IsTakeover {
+		return result
+	}
+	for _, p := range target.ActiveProducers() {
+		if isLater(p.ProducerID, d.ProducerID) {
+			result.Surplus += int64(p.LastSequence) + 1
+			result.Latest = max(result.Latest, p.ProducerID)
+		}
+	}
+	return result
 }

@@ -118,12 +118,14 @@ func (c *Clock) Passed() time.Time {
 	return r.Steady.Add(offset)
 }
 
-// Now returns the time from which a delay counts. It fails if half of the nodes disagree with the other half.
+// Now returns the time from which a delay counts. It fails if half of the nodes disagree with the other half, or if
+// most clocks have jumped backward. One of the two times is then wrong, and a record would be early or late.
 func (c *Clock) Now() (time.Time, error) {
-	lower, upper := c.medians(0, func(o offsets) time.Duration { return o.high })
-	if upper-lower > Tolerance {
-		return time.Time{}, errors.New(
-			"the clocks of the brokers disagree: correct the wrong one, and restart its broker")
+	_, offset := c.medians(0, func(o offsets) time.Duration { return o.high })
+	now := c.Read().Steady.Add(offset)
+	if now.Sub(c.Passed()) > Tolerance {
+		return time.Time{}, errors.New("the clocks of the brokers disagree or have jumped backward: " +
+			"correct them, and restart the brokers that have started with a wrong time")
 	}
-	return c.Read().Steady.Add(upper), nil
+	return now, nil
 }

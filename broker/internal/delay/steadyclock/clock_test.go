@@ -18,7 +18,7 @@ func TestClockFollowsTheMajorityAndIgnoresJumps(t *testing.T) {
 		isUndecided           bool
 	}{
 		"a jump forward":            {later: hour},
-		"a jump backward":           {later: -hour, passed: -hour},
+		"a jump backward":           {later: -hour, passed: -hour, isUndecided: true},
 		"a small correction":        {later: small, passed: small, now: small},
 		"a suspended machine":       {later: hour, slept: hour, passed: hour, now: hour},
 		"a start with a fast clock": {atStart: hour, later: hour, peers: []time.Duration{0, 0}},
