@@ -18,13 +18,18 @@ import (
 )
 
 func TestTargetAheadOfItsDelayTopicIsReported(t *testing.T) {
+	t.Run("the same leader", func(t *testing.T) { checkRepeatedDelivery(t, 0, 1) })
+	t.Run("a later leader", func(t *testing.T) { checkRepeatedDelivery(t, 3<<10, 0) })
+}
+
+func checkRepeatedDelivery(t *testing.T, idOffset kafka.ProducerID, sequence int32) {
 	withDelayTopic(t, func(t *testing.T, f *delayFixture) {
 		f.send("later - a deliver-after=0", "later - b deliver-after=2s")
 		f.wantAfter(time.Second/2, "a")
 		// Write the delivery of b, as if the delay topic had lost its outbox, and let a new leader find it.
 		target := must.Get(f.broker.replicas.Replica(kafka.TopicPartition{Topic: "jobs"}))
 		lost := schedule.Outbox{Messages: schedule.Messages("\x01\x02b\x00")}
-		lost.ProducerID, lost.Sequence = target.Log().ActiveProducers()[0].ProducerID, 1
+		lost.ProducerID, lost.Sequence = target.Log().ActiveProducers()[0].ProducerID+idOffset, sequence
 		must.OK(t, target.Produce(t.Context(), lost.Delivery(time.Now().UnixMilli()), time.Second))
 		f.root.Close()
 		for _, want := range []int64{1, 0} {

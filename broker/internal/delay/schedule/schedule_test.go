@@ -82,7 +82,8 @@ func (m *model) check(t *rapid.T, s *Schedule) {
 
 // Clients write between the leader's decision and its append, and compaction overtakes a follower.
 func TestEveryReplicaOfACompactedLogMatchesTheModel(t *testing.T) {
-	empty := func() *Schedule { return must.Get(Open(must.Get(localstore.Memory("", nil)).Open(""))) }
+	db := must.Get(localstore.Memory("", nil))
+	empty := func() *Schedule { return must.Get(Open(must.Get(db.Open("")))) }
 	proptest.Check(t, func(t *rapid.T) {
 		m, leader, follower := &model{waiting: map[string]string{}}, empty(), empty()
 		t.Repeat(map[string]func(*rapid.T){
