@@ -24,7 +24,8 @@ const IndexDir = ".delay-index"
 
 const (
 	indexHint = "check the disk; to rebuild the index, stop the broker and delete " + IndexDir + " in its log directory"
-	// readBytes is the size of one read of the log, and commitBytes is the memory of the changes in one commit.
+	// readBytes is the size of one read of the log, and commitBytes is the size of the buffered changes at which
+	// the index commits them.
 	readBytes   = 512 << 10
 	commitBytes = 4 << 20
 	// minFollowerRetention is the lowest delete.retention.ms with which a follower reads the object store.

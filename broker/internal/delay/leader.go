@@ -46,7 +46,7 @@ func (l *leader) newProducer() {
 
 // step takes the partition's next step, or waits until there may be one.
 //
-// A backup pauses the leaders on all brokers while it fixes the end offsets of all partitions. Each write follows a
+// A backup pauses the leaders on all brokers while it reads the end offsets of all partitions. Each write follows a
 // check for that pause, and the check follows the commit of the previous write. A restore point that has a write
 // therefore also has the previous one, although the two are in different partitions.
 func (l *leader) step() error {
@@ -130,7 +130,8 @@ func (l *leader) fillOutbox(last *schedule.Outbox, now time.Time) error {
 	return l.replica.AppendInEpoch(batch, l.epoch)
 }
 
-// send writes a committed outbox to the target. An empty one only verifies that the target has the earlier records.
+// send writes a committed outbox to the target. If the outbox is empty, send only verifies that the target still has
+// the records that were delivered earlier.
 func (l *leader) send(o *schedule.Outbox, now time.Time) error {
 	tp := kafka.TopicPartition{Topic: l.target, Partition: o.Partition % max(1, l.numPartitions(l.target))}
 	d := Delivery{To: tp, OutboxHeader: o.OutboxHeader, Batch: o.Delivery(max(o.DueMs, now.UnixMilli()))}
@@ -159,7 +160,8 @@ func (l *leader) send(o *schedule.Outbox, now time.Time) error {
 	return pause.For(l.ctx, time.Until(l.nextRound))
 }
 
-// restart reports that one of the two logs has lost committed records, and continues with a new producer ID.
+// restart handles a delay topic or a target that has lost committed records. It writes the outbox again with a new
+// producer ID, and logs the mismatch.
 func (l *leader) restart(o schedule.Outbox, result DeliveryResult) error {
 	l.newProducer()
 	o.ProducerID, o.Sequence = l.producer, 0

@@ -34,7 +34,7 @@ type Options struct {
 	Clock       *steadyclock.Clock
 	// OpenDB opens the database for the indexes.
 	OpenDB func() (localstore.DB, error)
-	// IsPaused reports whether a restore is running, or a backup is fixing its offsets.
+	// IsPaused reports whether a restore is running, or a backup is reading the end offsets for a restore point.
 	IsPaused func() bool
 	Logger   *slog.Logger
 }
@@ -262,8 +262,9 @@ func (s *Service) compareClocks(ctx context.Context) {
 	}
 }
 
-// ClockOffset returns how far the system clock is ahead of the time that deliveries follow, or of the steady time if
-// that difference is larger.
+// ClockOffset returns the error of the system clock, which is positive if the clock is ahead. It compares the clock
+// with this broker's steady time, which reveals a jump, and with the time of most brokers, which reveals a wrong clock
+// at the start. It returns the difference with the larger magnitude.
 func (s *Service) ClockOffset() time.Duration {
 	r := s.opts.Clock.Read()
 	jump, skew := r.System.Sub(r.Steady), r.System.Sub(s.opts.Clock.Passed())

@@ -31,7 +31,8 @@ func (r *Replica) Produce(ctx context.Context, batch record.Batch, timeout time.
 	return kerr.RequestTimedOut
 }
 
-// AppendInEpoch appends the broker's own batch if it is the leader of the given epoch. It does not wait.
+// AppendInEpoch appends a batch that the broker itself has created. It fails unless the replica is the leader in the
+// given epoch. It does not wait for replication.
 func (r *Replica) AppendInEpoch(batch record.Batch, epoch kafka.LeaderEpoch) error {
 	_, err := r.append(batch, epoch, AcksAll, producerstate.Append{Origin: record.Coordinator}, nil)
 	return err

@@ -179,7 +179,7 @@ func timeKey(dueMs int64, offset kafka.Offset) []byte {
 type Entry struct {
 	DueMs  int64
 	Offset kafka.Offset
-	// Cursor is the argument for From that starts at this entry.
+	// Cursor can be passed to Schedule.From to continue an iteration at this entry.
 	Cursor  []byte
 	Message Messages
 }

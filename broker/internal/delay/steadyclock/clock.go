@@ -62,7 +62,7 @@ func New(system func() time.Time) *Clock {
 	}
 }
 
-// Read returns this node's own times.
+// Read returns this node's steady time and system time. The peers' clocks do not affect them.
 func (c *Clock) Read() Reading {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -15,7 +15,7 @@ import (
 // takes precedence over every real count, so the records between two unfinished ones always form a single Batch.
 const MergedCount = math.MaxInt16
 
-// Totals counts the records of a share partition since its state was initialized.
+// Totals counts the expired records and the dead letters of a share partition since its state was initialized.
 type Totals struct {
 	// Expired counts the records that were skipped because of their age or their expires-at header.
 	Expired int64
