@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/delay"
 	"moldau.dev/moldau/broker/internal/replica"
@@ -287,5 +288,37 @@ func TestSchedulingNeedsPermissionForTheTarget(t *testing.T) {
 		allowWrite("jobs")
 		must.OK(t, errors.Join(f.try(alice, "later - a deliver-after=0"), f.try(service, "later - b deliver-after=0")))
 		f.wantAfter(time.Second, "a b")
+	})
+}
+
+// A producer sends further batches before it learns that it must retry its first one. The log accepts any sequence
+// number from a producer that it does not know.
+func TestCancellationDoesNotOvertakeRetriedBatch(t *testing.T) {
+	withDelayTopic(t, func(t *testing.T, f *delayFixture) {
+		must.OK(t, f.alter("later", "moldau.delay.max.records=1"))
+		f.dialOptions = []kgo.Opt{kgo.Dialer(f.cfg.Dial), kgo.DisableClientMetrics()}
+		// The leader cannot count its records while a transaction is open.
+		open := f.client(loginAs("root"), kgo.TransactionalID("t"))
+		must.OK(t, errors.Join(open.BeginTransaction(), f.try(open, "later other -")))
+		produce := func(sequence int32, r record.Record) error {
+			options := record.NewOptions(0)
+			options.ProducerID, options.ProducerEpoch, options.BaseSequence = 77, 0, sequence
+			b := record.NewBuilder(options)
+			b.Append(0, r.Key, r.Value, r.Headers...)
+			req := kmsg.NewPtrProduceRequest()
+			req.Topics = []kmsg.ProduceRequestTopic{{
+				Topic: "later", TopicID: must.Get(kadm.NewClient(f.root).ListTopics(t.Context()))["later"].ID,
+				Partitions: []kmsg.ProduceRequestTopicPartition{{Records: b.Build()}},
+			}}
+			return kerr.ErrorForCode(must.Get(req.RequestWith(t.Context(), f.root)).Topics[0].Partitions[0].ErrorCode)
+		}
+		key, headers := []byte("k"), []record.Header{{Key: "deliver-after", Value: []byte("1s")}}
+		schedule, cancel := record.Record{Key: key, Value: key, Headers: headers}, record.Record{Key: key}
+		f.wantError(produce(0, schedule), kerr.NotEnoughReplicas)
+		f.wantError(produce(1, cancel), kerr.NotEnoughReplicas)
+		must.OK(t, open.EndTransaction(t.Context(), kgo.TryCommit))
+		f.wantAfter(time.Second, "")
+		must.OK(t, errors.Join(produce(0, schedule), produce(1, cancel)))
+		f.wantAfter(2*time.Second, "")
 	})
 }

@@ -9,6 +9,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/delay/schedule"
 	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/compress"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -99,6 +100,20 @@ func (s *Service) Admit(r *replica.Replica, b record.Batch) (appendMs int64, _ [
 	if _, _, isLeader := r.Leadership(); !isLeader {
 		return 0, nil, kerr.NotLeaderForPartition
 	}
+	if _, isKnown := r.Log().NextSequence(b.ProducerID(), b.ProducerEpoch()); isKnown || !b.HasProducerID() {
+		return s.admit(r, b)
+	}
+	if s.retries.hasEarlier(r.TopicPartition(), b) {
+		return 0, nil, producerstate.ErrOvertakes
+	}
+	appendMs, bad, err := s.admit(r, b)
+	if errors.Is(err, kerr.NotEnoughReplicas) {
+		s.retries.add(r.TopicPartition(), b)
+	}
+	return appendMs, bad, err
+}
+
+func (s *Service) admit(r *replica.Replica, b record.Batch) (appendMs int64, _ []record.RecordError, _ error) {
 	if b.Count() > maxBatchRecords {
 		return 0, nil, kafka.Errorf(kerr.MessageTooLarge,
 			"a batch in a delay topic has at most %d records", maxBatchRecords)

@@ -50,6 +50,7 @@ type Service struct {
 	indexing chan struct{}
 	// hasCompared is set once the clock has been compared with those of enough brokers.
 	hasCompared atomic.Bool
+	retries     retries
 
 	mu sync.Mutex // mu guards topics and partitions.
 	// topics is the set of the names of all delay topics.
@@ -65,6 +66,7 @@ func NewService(o Options) *Service {
 	return &Service{
 		opts: o, changed: make(chan struct{}, 1), indexing: make(chan struct{}, 2),
 		topics: map[string]bool{}, partitions: map[*replica.Replica]*partition{},
+		retries: retries{first: map[retryKey]rejectedBatch{}},
 	}
 }
 
