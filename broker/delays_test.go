@@ -3,6 +3,7 @@ package broker
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -234,6 +235,22 @@ func TestInvalidDelayedRecordsAndSettingsAreRejected(t *testing.T) {
 			kerr.PolicyViolation)
 		must.OK(t, f.alter("jobs", "confluent.value.schema.validation=true"))
 		f.wantError(f.try(f.root, "later k no-schema deliver-after=0"), kerr.InvalidRecord)
+	})
+}
+
+func TestRejectedHeaderIsLoggedOnce(t *testing.T) {
+	withDelayTopic(t, func(t *testing.T, f *delayFixture) {
+		var log strings.Builder
+		f.stop()
+		f.cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		f.start()
+		for range 2 {
+			f.wantError(f.try(f.root, "later k v deliver-at=tomorrow"), kerr.InvalidRecord)
+		}
+		f.stop()
+		if n := strings.Count(log.String(), "is not a time"); n != 1 {
+			t.Errorf("the log has the cause %d times, want once", n)
+		}
 	})
 }
 

@@ -64,6 +64,16 @@ func CheckQueued(topic string, b record.Batch) ([]record.RecordError, error) {
 	})
 }
 
+// LogRejection logs a permanent error of Admit or CheckQueued, because librdkafka shows its user only the error code.
+func (s *Service) LogRejection(tp kafka.TopicPartition, err error) {
+	if errors.Is(err, kerr.InvalidRecord) || errors.Is(err, kerr.PolicyViolation) {
+		s.rejectionLog.Do(func() {
+			s.opts.Logger.Warn("A queue or a delay topic has rejected a batch", "partition", tp.String(), "error", err,
+				"hint", "no record of the batch was stored; this is logged at most every 10 seconds")
+		})
+	}
+}
+
 // checkRecords parses the headers of each record, and passes them to check. It returns a protocol error.
 func checkRecords(
 	b record.Batch, maxBytes int, check func(*record.Record, queueheader.Times) error,

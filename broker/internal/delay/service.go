@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/time/rate"
 
 	"moldau.dev/moldau/broker/internal/delay/steadyclock"
 	"moldau.dev/moldau/broker/internal/metadata"
@@ -49,8 +50,9 @@ type Service struct {
 	// indexing is a semaphore that bounds the memory and the CPUs that all indexes use for applying records.
 	indexing chan struct{}
 	// hasCompared is set once the clock has been compared with those of enough brokers.
-	hasCompared atomic.Bool
-	retries     retries
+	hasCompared  atomic.Bool
+	retries      retries
+	rejectionLog rate.Sometimes
 
 	mu sync.Mutex // mu guards topics and partitions.
 	// topics is the set of the names of all delay topics.
@@ -66,7 +68,8 @@ func NewService(o Options) *Service {
 	return &Service{
 		opts: o, changed: make(chan struct{}, 1), indexing: make(chan struct{}, 2),
 		topics: map[string]bool{}, partitions: map[*replica.Replica]*partition{},
-		retries: retries{first: map[retryKey]rejectedBatch{}},
+		retries:      retries{first: map[retryKey]rejectedBatch{}},
+		rejectionLog: rate.Sometimes{Interval: 10 * time.Second},
 	}
 }
 

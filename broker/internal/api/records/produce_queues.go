@@ -24,6 +24,7 @@ func (p *produceRequest) checkQueueRules(r *replica.Replica, b record.Batch) (in
 		return 0, nil, kafka.Errorf(kerr.InvalidRecord, "the producer ID is reserved: get one with InitProducerId")
 	case queue.Enabled:
 		bad, err := delay.CheckQueued(r.TopicPartition().Topic, b)
+		p.handlers.Delays.LogRejection(r.TopicPartition(), err)
 		return 0, bad, err
 	case !queue.IsDelayTopic():
 		return 0, nil, nil
@@ -32,7 +33,9 @@ func (p *produceRequest) checkQueueRules(r *replica.Replica, b record.Batch) (in
 			"writing to a delay topic also needs WRITE on the topic in its moldau.delay.target")
 	}
 	p.indexWait = max(p.indexWait, p.handlers.Delays.Throttle(r))
-	return p.handlers.Delays.Admit(r, b)
+	appendMs, bad, err := p.handlers.Delays.Admit(r, b)
+	p.handlers.Delays.LogRejection(r.TopicPartition(), err)
+	return appendMs, bad, err
 }
 
 // mayWrite reports whether the client may write to the target of a delay topic. A connector or a query has checked only
