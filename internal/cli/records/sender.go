@@ -413,6 +413,9 @@ func withRejectionHint(err error, reason string) error {
 	case strings.Contains(reason, "has no schema id"):
 		return cmdline.WithHint(err, "register the topic's schema with 'moldau schemas register', and do not "+
 			"choose an encoding such as raw")
+	case strings.Contains(reason, "deliver"), strings.Contains(reason, "expires-at"):
+		return cmdline.WithHint(err, "--deliver-after, --deliver-at and --expires-at set these headers; "+
+			"see docs/reference/delay-topics.md")
 	default:
 		return err
 	}
