@@ -50,6 +50,29 @@ func checkDelays(e *examination) {
 		})
 	}
 	checkDelayBackups(e)
+	checkDelayNames(e)
+}
+
+// checkDelayNames finds the ordinary topic that is created automatically if a producer starts before its delay topic
+// exists. A real delay topic is always compacted. The finding is no warning, because the name may be a coincidence.
+func checkDelayNames(e *examination) {
+	var ordinary []string
+	for _, t := range e.Topics {
+		if strings.HasSuffix(t.Name, ".delayed") && t.Settings != nil && !t.Settings.Compacted {
+			ordinary = append(ordinary, t.Name)
+		}
+	}
+	if len(ordinary) > 0 {
+		e.report(Finding{
+			Severity: Info,
+			Summary:  counted(len(ordinary), "ordinary topic", "has", "have") + " the name of a delay topic",
+			Risk:     "Such a topic accepts records with deliver-at or deliver-after, but never delivers them.",
+			Affected: ordinary,
+			Hint: "If it should be a delay topic, stop its producers, save its records and delete it. " +
+				"Then run 'moldau delayed enable', and produce the records again.",
+			Command: "moldau consume " + ordinary[0] + " --to end -o json",
+		})
+	}
 }
 
 // checkDelayBackups relies on the rule that restore points cover the topics with tiered storage.

@@ -15,6 +15,10 @@ func delayScenarios() []scenario {
 		{"late deliveries", with(admin.DelayTopic{OverdueMs: 120_000}), "delays critical", "late by 2m"},
 		{"a missing target", with(admin.DelayTopic{Problems: []string{"no target"}}), "delays critical", "no target"},
 		{"a clock jump", with(admin.DelayTopic{Partitions: jumped}), "delays warning", "by 1h"},
+		{"an ordinary topic", func(f *Facts) {
+			f.Topics = append(f.Topics, f.Topics[0])
+			f.Topics[len(f.Topics)-1].Name = "jobs.delayed"
+		}, "delays info", "jobs.delayed"},
 		{"a delay topic without backups", func(f *Facts) {
 			delayed := f.Topics[0]
 			delayed.Name, delayed.Settings = "later", new(*delayed.Settings)
