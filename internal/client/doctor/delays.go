@@ -69,8 +69,8 @@ func checkDelayNames(e *examination) {
 			Risk:     "Such a topic accepts records with deliver-at or deliver-after, but never delivers them.",
 			Affected: ordinary,
 			Hint: "If it should be a delay topic, stop its producers, save its records and delete it. " +
-				"Then run 'moldau delayed enable', and produce the records again.",
-			Command: "moldau consume " + ordinary[0] + " --to end -o json",
+				"Then run 'moldau delayed enable TARGET', and produce the records again.",
+			Command: "moldau topics describe " + ordinary[0],
 		})
 	}
 }
