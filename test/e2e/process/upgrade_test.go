@@ -19,7 +19,7 @@ var previous = flag.String("previous", "", "the absolute `path` of the binary of
 
 // A cluster that the last release has created is upgraded, rolled back and upgraded again, one node at a time and under
 // load. The producers must see no errors, and no record may be lost or duplicated. At the rollback, the metadata
-// contains everything that the last release does not know: a decommission, a move of the balancer, and its settings.
+// contains a decommission, a move of the balancer, and its settings.
 func TestUpgradeAndRollback(t *testing.T) {
 	if *previous == "" {
 		t.Skip("run make upgrade-test, or pass -previous")
@@ -53,7 +53,8 @@ func TestUpgradeAndRollback(t *testing.T) {
 	stop(t, added.Process)
 	added.Start()
 	c.roll(ctx)
-	// The last release knows no throttle for the balancer's moves, so it completes them.
+	// The last release completes the balancer's moves once the throttle allows it.
+	c.awaitCommand(ctx, "configs set broker default moldau.balancer.throttle.bytes.per.second=100000000", "")
 	c.awaitCommand(ctx, "partitions status -o json", `^\[\]`)
 	c.awaitCommand(ctx, "cluster nodes", `(?m)^ +5 .* up +\d+ +[1-9]`)
 
