@@ -10,6 +10,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/delay/schedule"
 	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/compress"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -67,6 +68,16 @@ func CheckQueued(topic string, b record.Batch) ([]record.RecordError, error) {
 	})
 }
 
+// LogRejection logs a permanent error of Admit or CheckQueued, because librdkafka shows its user only the error code.
+func (s *Service) LogRejection(tp kafka.TopicPartition, err error) {
+	if errors.Is(err, kerr.InvalidRecord) || errors.Is(err, kerr.PolicyViolation) {
+		s.rejectionLog.Do(func() {
+			s.opts.Logger.Warn("A queue or a delay topic has rejected a batch", "partition", tp.String(), "error", err,
+				"hint", "no record of the batch was stored; this is logged at most every 10 seconds")
+		})
+	}
+}
+
 // checkRecords parses the headers of each record, and passes them to check. It returns a protocol error.
 func checkRecords(
 	b record.Batch, maxBytes int, check func(*record.Record, queueheader.Times) error,
@@ -111,6 +122,20 @@ func (s *Service) Admit(r *replica.Replica, b record.Batch) (a Admission, _ []re
 	if _, _, isLeader := r.Leadership(); !isLeader {
 		return a, nil, kerr.NotLeaderForPartition
 	}
+	if _, isKnown := r.Log().NextSequence(b.ProducerID(), b.ProducerEpoch()); isKnown || !b.HasProducerID() {
+		return s.admit(r, b)
+	}
+	if s.retries.hasEarlier(r.TopicPartition(), b) {
+		return a, nil, producerstate.ErrOvertakes
+	}
+	a, bad, err := s.admit(r, b)
+	if errors.Is(err, kerr.NotEnoughReplicas) {
+		s.retries.add(r.TopicPartition(), b)
+	}
+	return a, bad, err
+}
+
+func (s *Service) admit(r *replica.Replica, b record.Batch) (a Admission, _ []record.RecordError, _ error) {
 	if b.Count() > maxBatchRecords {
 		return a, nil, kafka.Errorf(kerr.MessageTooLarge,
 			"a batch in a delay topic has at most %d records", maxBatchRecords)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/time/rate"
 
 	"moldau.dev/moldau/broker/internal/delay/steadyclock"
 	"moldau.dev/moldau/broker/internal/metadata"
@@ -34,7 +35,7 @@ type Options struct {
 	Clock       *steadyclock.Clock
 	// OpenDB opens the database for the indexes.
 	OpenDB func() (localstore.DB, error)
-	// IsPaused reports whether a restore is running, or a backup is fixing its offsets.
+	// IsPaused reports whether a restore is running, or a backup is reading the end offsets for a restore point.
 	IsPaused func() bool
 	Logger   *slog.Logger
 }
@@ -49,7 +50,9 @@ type Service struct {
 	// indexing is a semaphore that bounds the memory and the CPUs that all indexes use for applying records.
 	indexing chan struct{}
 	// hasCompared is set once the clock has been compared with those of enough brokers.
-	hasCompared atomic.Bool
+	hasCompared  atomic.Bool
+	retries      retries
+	rejectionLog rate.Sometimes
 
 	mu sync.Mutex // mu guards topics and partitions.
 	// topics is the set of the names of all delay topics.
@@ -65,6 +68,8 @@ func NewService(o Options) *Service {
 	return &Service{
 		opts: o, changed: make(chan struct{}, 1), indexing: make(chan struct{}, 2),
 		topics: map[string]bool{}, partitions: map[*replica.Replica]*partition{},
+		retries:      retries{first: map[retryKey]rejectedBatch{}},
+		rejectionLog: rate.Sometimes{Interval: 10 * time.Second},
 	}
 }
 
@@ -259,8 +264,9 @@ func (s *Service) compareClocks(ctx context.Context) {
 	}
 }
 
-// ClockOffset returns how far the system clock is ahead of the time that deliveries follow, or of the steady time if
-// that difference is larger.
+// ClockOffset returns the error of the system clock, which is positive if the clock is ahead. It compares the clock
+// with this broker's steady time, which reveals a jump, and with the time of most brokers, which reveals a wrong clock
+// at the start. It returns the difference with the larger magnitude.
 func (s *Service) ClockOffset() time.Duration {
 	r := s.opts.Clock.Read()
 	jump, skew := r.System.Sub(r.Steady), r.System.Sub(s.opts.Clock.Passed())

@@ -26,6 +26,7 @@ func (p *produceRequest) checkQueueRules(r *replica.Replica, b record.Batch) (in
 		return 0, nil, nil // Dead letters keep their headers, and a rejection would drop them.
 	case queue.Enabled:
 		bad, err := delay.CheckQueued(r.TopicPartition().Topic, b)
+		p.handlers.Delays.LogRejection(r.TopicPartition(), err)
 		return 0, bad, err
 	case !queue.IsDelayTopic():
 		return 0, nil, nil
@@ -35,6 +36,7 @@ func (p *produceRequest) checkQueueRules(r *replica.Replica, b record.Batch) (in
 	}
 	p.indexWait = max(p.indexWait, p.handlers.Delays.Throttle(r))
 	admission, bad, err := p.handlers.Delays.Admit(r, b)
+	p.handlers.Delays.LogRejection(r.TopicPartition(), err)
 	if err == nil {
 		p.expansion += max(0, admission.Size-len(b))
 	}
