@@ -186,10 +186,11 @@ func countDiscarded(discards ...admin.Discard) string {
 func (f *mirrorsFailback) savedLines(plan *admin.FailbackPlan, files []*discardFile) (lines []string) {
 	for _, file := range files {
 		lines = append(lines, fmt.Sprintf("Saved %s in %s", human.Count(file.Records, file.Kind+" record"), file.Path))
-		if file.Kind == committedKind {
+		switch file.Kind {
+		case committedKind:
 			lines = append(lines, "If you still need these records, append them in the source:",
 				"  moldau produce -i json -f "+human.ShellQuote(file.Path)+" "+f.sourceFlags(plan))
-		} else if file.Kind == deliveredKind {
+		case deliveredKind:
 			lines = append(lines, "The source's delay topics normally deliver these too. Append only the missing ones.")
 		}
 	}

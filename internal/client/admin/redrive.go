@@ -320,7 +320,7 @@ func (r *redrive) commit(ctx context.Context, records []*kgo.Record) error {
 	if err := client.ProduceAll(ctx, r.producer, records); err != nil {
 		if ctx.Err() == nil {
 			// If the abort fails, the transaction times out.
-			_ = r.producer.EndTransaction(ctx, kgo.TryAbort) //nolint:forbidigo // Only a commit needs the wrapper.
+			_ = r.producer.EndTransaction(ctx, kgo.TryAbort) // Only a commit needs the wrapper.
 		}
 		return err
 	}
