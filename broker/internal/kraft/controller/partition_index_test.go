@@ -62,9 +62,10 @@ func TestHealthyPartitionsHaveNoRoleThatNeedsAttention(t *testing.T) {
 func TestOnlyRareOperationsReadAllTopics(t *testing.T) {
 	allowed := []string{
 		"Load", "newPartitionIndex", "separateCopy", // A controller becomes active.
-		"allPartitions", // A client requests an election for all partitions.
-		"newIndex",      // The balancer starts, or a broker with replicas changes its rack or its directories.
-		"cluster",       // The balancer has work to plan.
+		"allPartitions",     // A client requests an election for all partitions.
+		"newIndex",          // The balancer starts, or a broker with replicas changes its rack or its directories.
+		"cluster",           // The balancer has work to plan.
+		"checkDelaySupport", // Apache Kafka or an older Moldau registers.
 	}
 	own, _ := filepath.Glob("*.go")
 	balancer, _ := filepath.Glob("../balancer/*.go")
