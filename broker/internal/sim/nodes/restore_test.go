@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -43,7 +44,10 @@ func backups(l *load) func() error {
 		// Make one broker take each step late, so that transactions can commit between the cuts of the brokers. Do not
 		// delay a retry, because a slow backup often fails when a topic is created or deleted meanwhile.
 		if late := sim.Pick(rng, l.brokers...); late != m && !retrying {
-			defer l.network.delay(rng.UpTo(250*time.Millisecond), link{m.host, late.host})()
+			// The delay ends after the cut. During the uploads, it would be a fault that outlasts the recovery.
+			undo := sync.OnceFunc(l.network.delay(rng.UpTo(250*time.Millisecond), link{m.host, late.host}))
+			time.AfterFunc(5*time.Second, undo)
+			defer undo()
 		}
 		retrying = true
 		id, err := callBroker(l.cluster, m, storetag.StartBackup, struct{}{})
