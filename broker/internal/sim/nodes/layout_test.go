@@ -39,6 +39,8 @@ type layout struct {
 	tier    tierLayout
 	// proxied makes each broker advertise the address of its proxy, which the test must start.
 	proxied bool
+	// retriesAtOnce keeps the share group from having a back-off.
+	retriesAtOnce bool
 	// defaultTimeouts leaves the settings for failure detection at their defaults.
 	defaultTimeouts bool
 	// brokerProperties and controllerProperties are additional settings of the nodes that have these roles.

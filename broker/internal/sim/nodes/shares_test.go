@@ -56,6 +56,9 @@ type job struct {
 // is not redelivered after a confirmed acknowledgement, before the end of its back-off, or after its expiry.
 func sharedRecords(l *load) func() error {
 	j := &jobs{load: l, backoff: sim.Pick(l.RNG, 0, time.Second, 4*time.Second)}
+	if l.retriesAtOnce {
+		j.backoff = 0
+	}
 	j.maxAge = sim.Pick(l.RNG, 0, 5*time.Second, 20*time.Second)
 	l.createTopic(deadLetterTopic, 3, map[string]*string{"errors.deadletterqueue.group.enable": new("true")})
 	configured, err := (&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{

@@ -28,6 +28,7 @@ func TestClientsWorkWhileTheStoreHangs(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		l := layout{roles: "xxx", logDirs: 1, latency: time.Millisecond, tier: eagerTier}
 		l.tier.localRetention, l.tier.localLimit = "log.local.retention.ms", "5000"
+		l.retriesAtOnce = true // After a back-off, a record can be offloaded, and its retry then needs the store.
 		rng, c := sim.NewRNG(0), startCluster(t, l)
 		c.runUnderLoad(rng, workloads, func() {
 			time.Sleep(10 * time.Second)
