@@ -395,7 +395,8 @@ func TestCancellationDoesNotOvertakeRetriedBatch(t *testing.T) {
 				Topic: "later", TopicID: must.Get(kadm.NewClient(f.root).ListTopics(t.Context()))["later"].ID,
 				Partitions: []kmsg.ProduceRequestTopicPartition{{Records: b.Build()}},
 			}}
-			return kerr.ErrorForCode(must.Get(req.RequestWith(t.Context(), f.root)).Topics[0].Partitions[0].ErrorCode)
+			resp := must.Get(req.RequestWith(t.Context(), f.root.SeedBrokers()[0])) // A producer uses one connection.
+			return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
 		}
 		key, headers := []byte("k"), []record.Header{{Key: "deliver-after", Value: []byte("1s")}}
 		schedule, cancel := record.Record{Key: key, Value: key, Headers: headers}, record.Record{Key: key}

@@ -10,7 +10,6 @@ import (
 
 	"moldau.dev/moldau/broker/internal/delay/schedule"
 	"moldau.dev/moldau/broker/internal/replica"
-	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/compress"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -122,20 +121,6 @@ func (s *Service) Admit(r *replica.Replica, b record.Batch) (a Admission, _ []re
 	if _, _, isLeader := r.Leadership(); !isLeader {
 		return a, nil, kerr.NotLeaderForPartition
 	}
-	if _, isKnown := r.Log().NextSequence(b.ProducerID(), b.ProducerEpoch()); isKnown || !b.HasProducerID() {
-		return s.admit(r, b)
-	}
-	if s.retries.hasEarlier(r.TopicPartition(), b) {
-		return a, nil, producerstate.ErrOvertakes
-	}
-	a, bad, err := s.admit(r, b)
-	if errors.Is(err, kerr.NotEnoughReplicas) {
-		s.retries.add(r.TopicPartition(), b)
-	}
-	return a, bad, err
-}
-
-func (s *Service) admit(r *replica.Replica, b record.Batch) (a Admission, _ []record.RecordError, _ error) {
 	if b.Count() > maxBatchRecords {
 		return a, nil, kafka.Errorf(kerr.MessageTooLarge,
 			"a batch in a delay topic has at most %d records", maxBatchRecords)

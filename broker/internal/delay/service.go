@@ -51,7 +51,6 @@ type Service struct {
 	indexing chan struct{}
 	// hasCompared is set once the clock has been compared with those of enough brokers.
 	hasCompared  atomic.Bool
-	retries      retries
 	rejectionLog rate.Sometimes
 
 	mu sync.Mutex // mu guards topics and partitions.
@@ -68,7 +67,6 @@ func NewService(o Options) *Service {
 	return &Service{
 		opts: o, changed: make(chan struct{}, 1), indexing: make(chan struct{}, 2),
 		topics: map[string]bool{}, partitions: map[*replica.Replica]*partition{},
-		retries:      retries{first: map[retryKey]rejectedBatch{}},
 		rejectionLog: rate.Sometimes{Interval: 10 * time.Second},
 	}
 }

@@ -42,7 +42,7 @@ func (s *Service) dispatch(writes []*Write) {
 func (w *Write) args() appendArgs {
 	return appendArgs{
 		target: targetOf(w.Replica, w.epoch), batch: w.Batch, proof: w.Proof,
-		needsAck: w.Acks != replica.AcksNone, hasPredecessor: w.hasPredecessor,
+		needsAck: w.Acks != replica.AcksNone, hasPredecessor: w.HasPredecessor,
 	}
 }
 

@@ -47,6 +47,8 @@ type Write struct {
 	Proof producerstate.VerificationResult
 	// ProofEpoch is the leader epoch that StartVerifications has returned for Proof, or kafka.NoLeaderEpoch.
 	ProofEpoch kafka.LeaderEpoch
+	// HasPredecessor is passed to producerstate.Append. Submit also sets it if an earlier write is unconfirmed.
+	HasPredecessor bool
 
 	// Appended and Err are the result. The caller must still wait for the acknowledgement of Appended. If the caller
 	// sets Err before Submit, the batch is not written. Submit still records it, so that later batches cannot overtake
@@ -54,10 +56,9 @@ type Write struct {
 	Appended replica.Appended
 	Err      error
 
-	leader         kafka.NodeID
-	epoch          kafka.LeaderEpoch
-	sequence       sequence
-	hasPredecessor bool
+	leader   kafka.NodeID
+	epoch    kafka.LeaderEpoch
+	sequence sequence
 	// buffered is the part of the buffer that the batch uses, in bytes.
 	buffered int64
 	done     func()
@@ -208,7 +209,7 @@ func (session *Session) trackLocked(w *Write) *stream {
 		st.unconfirmed = slices.DeleteFunc(st.unconfirmed, func(earlier sequence) bool {
 			return !w.sequence.follows(earlier) || now.Sub(earlier.sentAt) > predecessorTTL
 		})
-		w.hasPredecessor = len(st.unconfirmed) > 0
+		w.HasPredecessor = w.HasPredecessor || len(st.unconfirmed) > 0
 		if len(st.unconfirmed) < maxUnconfirmed {
 			st.unconfirmed = append(st.unconfirmed, w.sequence)
 		}

@@ -53,7 +53,7 @@ type Conn struct {
 	// ClaimsBackground is true if the client says that it does background work, and MarkBackground has not been called.
 	// Only the connection's handlers may access it.
 	ClaimsBackground bool
-	// ProduceState belongs to the handler of Produce, which orders the batches of diskless topics with it.
+	// ProduceState belongs to the handler of Produce, which orders the connection's batches with it.
 	ProduceState any
 
 	server              *Server

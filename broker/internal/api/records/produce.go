@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/diskless"
 	"moldau.dev/moldau/broker/internal/network"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/storage"
@@ -70,6 +71,22 @@ type produceRequest struct {
 	onVerified     func()
 	onAcknowledged func(bool)
 	onSent         func()
+}
+
+// produceConnection is the state that orders the batches of one connection.
+type produceConnection struct {
+	retries pendingRetries
+	// diskless is nil until the first write to a diskless topic.
+	diskless *diskless.Session
+}
+
+// connection must not be called after the request has been parked, because the next request may then be running.
+func (p *produceRequest) connection() *produceConnection {
+	conn := p.request.Conn
+	if conn.ProduceState == nil {
+		conn.ProduceState = new(produceConnection)
+	}
+	return conn.ProduceState.(*produceConnection)
 }
 
 var produceRequestPool sync.Pool
@@ -244,6 +261,7 @@ func (p *produceRequest) rejectAll(err error) {
 func (p *produceRequest) appendAll() {
 	p.resp = kmsg.ProduceResponse{Version: p.req.Version, Topics: p.resp.Topics[:0], Brokers: p.resp.Brokers[:0]}
 	p.appended = p.appended[:0]
+	retries := &p.connection().retries
 	for i := range p.req.Topics {
 		t := &p.req.Topics[i]
 		if len(t.Partitions) == 0 {
@@ -255,14 +273,18 @@ func (p *produceRequest) appendAll() {
 		for j := range t.Partitions {
 			part := &t.Partitions[j]
 			tp := kafka.TopicPartition{Topic: name, Partition: part.Partition}
+			hasPredecessor := retries.receive(t, j)
 			a, err := rejectedAppend(), topicErr
 			if err == nil {
-				a, err = p.append(tp, t.TopicID, part.Records)
+				a, err = p.append(tp, t.TopicID, part.Records, hasPredecessor)
 			} else {
 				p.handlers.Replicas.StatsFor(name).Produces.Add(1)
 			}
 			if err != nil {
 				a.Discard()
+				if kerr.IsRetriable(kerr.ErrorForCode(protocol.Code(err))) {
+					retries.reject(t, j)
+				}
 			}
 			p.appended = append(p.appended, a)
 			topicResp.Partitions = append(topicResp.Partitions, p.partitionResponse(tp, &a, err))
@@ -313,7 +335,9 @@ func rejectedAppend() replica.Appended {
 
 // append validates and appends one partition's records. The checks run in the same order as in Kafka, so that a request
 // with several problems gets the same error.
-func (p *produceRequest) append(tp kafka.TopicPartition, topicID kafka.UUID, records []byte) (replica.Appended, error) {
+func (p *produceRequest) append(
+	tp kafka.TopicPartition, topicID kafka.UUID, records []byte, hasPredecessor bool,
+) (replica.Appended, error) {
 	r, missing := p.handlers.Replicas.Replica(tp)
 	if missing == nil {
 		r.RecordProduce()
@@ -349,7 +373,7 @@ func (p *produceRequest) append(tp kafka.TopicPartition, topicID kafka.UUID, rec
 			AppendInfo: storage.AppendInfo{LogStartOffset: r.Log().LogStartOffset(), RecordErrors: bad},
 		}, err
 	}
-	a, err := p.appendBatch(r, batch, proof, appendMs)
+	a, err := p.appendBatch(r, batch, proof, appendMs, hasPredecessor)
 	if err != nil {
 		a.LogStartOffset = kafka.UnknownOffset
 		if includesLogStart(err) {
@@ -366,13 +390,18 @@ func (p *produceRequest) append(tp kafka.TopicPartition, topicID kafka.UUID, rec
 }
 
 func (p *produceRequest) appendBatch(
-	r *replica.Replica, batch record.Batch, proof producerstate.VerificationResult, appendMs int64,
+	r *replica.Replica, batch record.Batch, proof producerstate.VerificationResult, appendMs int64, hasPredecessor bool,
 ) (replica.Appended, error) {
+	if hasPredecessor {
+		// The log checks the sequence numbers of a producer that it knows, and then returns the same error as Kafka.
+		_, isKnown := r.Log().NextSequence(batch.ProducerID(), batch.ProducerEpoch())
+		hasPredecessor = !isKnown
+	}
 	if p.isDiskless(r) || p.diskless.verified[r.TopicPartition()] != nil {
-		return p.addDisklessWrite(r, batch, proof)
+		return p.addDisklessWrite(r, batch, proof, hasPredecessor)
 	}
 	as := proof.Append(record.Client)
-	as.TimeMs = appendMs
+	as.TimeMs, as.HasPredecessor = appendMs, hasPredecessor
 	a, err := p.appends.Append(r, batch, replica.Acks(p.req.Acks), as)
 	if err == nil && !a.Duplicate {
 		p.written += int64(a.LastOffset - a.FirstOffset + 1)

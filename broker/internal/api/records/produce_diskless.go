@@ -34,7 +34,7 @@ func (p *produceRequest) isDiskless(r *replica.Replica) bool {
 	if service == nil {
 		return false
 	}
-	session, _ := p.request.Conn.ProduceState.(*diskless.Session)
+	session := p.connection().diskless
 	return (session != nil || r.Log().Config().Tier.Diskless) && service.Takes(session, r, p.rc.IsSameRack())
 }
 
@@ -76,7 +76,7 @@ func (p *produceRequest) verifyForwarded(ctx context.Context, all []*diskless.Ve
 // Differs from Kafka: a diskless topic treats acks=1 like acks=all. Replicating a reference takes little time compared
 // with the upload before it.
 func (p *produceRequest) addDisklessWrite(
-	r *replica.Replica, batch record.Batch, proof producerstate.VerificationResult,
+	r *replica.Replica, batch record.Batch, proof producerstate.VerificationResult, hasPredecessor bool,
 ) (replica.Appended, error) {
 	batch, bad, err := r.Log().Validate(batch)
 	if err != nil {
@@ -90,7 +90,7 @@ func (p *produceRequest) addDisklessWrite(
 	if v := d.verified[r.TopicPartition()]; v != nil {
 		w.ProofEpoch, w.Err = v.Epoch, v.Err
 	}
-	w.User = p.rc.FairnessKey()
+	w.User, w.HasPredecessor = p.rc.FairnessKey(), hasPredecessor
 	p.handlers.Diskless.Admit(w)
 	d.writes = append(d.writes, w)
 	d.slots = append(d.slots, resultSlot{len(p.appended), topic, len(p.resp.Topics[topic].Partitions)})
@@ -100,11 +100,11 @@ func (p *produceRequest) addDisklessWrite(
 
 // submitDiskless continues a request with diskless writes. The connection's next request can then join their upload.
 func (p *produceRequest) submitDiskless() {
-	service, r := p.handlers.Diskless, p.request
-	if r.Conn.ProduceState == nil {
-		r.Conn.ProduceState = new(diskless.Session)
+	service, r, state := p.handlers.Diskless, p.request, p.connection()
+	if state.diskless == nil {
+		state.diskless = new(diskless.Session)
 	}
-	conn, session, writes := r.Conn, r.Conn.ProduceState.(*diskless.Session), p.diskless.writes
+	conn, session, writes := r.Conn, state.diskless, p.diskless.writes
 	if p.req.Acks == int16(replica.AcksNone) {
 		r.Mute(service.Submit(session, writes, p.rc.IsSameRack(), func() {
 			for _, w := range writes {

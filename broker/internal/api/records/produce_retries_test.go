@@ -1,0 +1,73 @@
+package records
+
+import (
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/protocol"
+	"moldau.dev/moldau/internal/kafka/record"
+)
+
+// wantProduce sends an idempotent batch to the topic events, and checks the error.
+func (w *fixture) wantProduce(c *client, producer kafka.ProducerID, sequence int32, want error) {
+	w.t.Helper()
+	options := record.NewOptions(0)
+	options.ProducerID, options.ProducerEpoch, options.BaseSequence = producer, 0, sequence
+	b := record.NewBuilder(options)
+	b.Append(time.Now().UnixMilli(), nil, []byte("v"))
+	resp := call[*kmsg.ProduceResponse](c, w.produce(produceTopicIDs-1, 1, "events", b.Build(), 0))
+	if got := resp.Topics[0].Partitions[0].ErrorCode; got != protocol.Code(want) {
+		w.t.Fatalf("producer %d, sequence %d: got %v, want %v", producer, sequence, kerr.ErrorForCode(got), want)
+	}
+}
+
+func TestBatchDoesNotOvertakeRejectedFirstBatch(t *testing.T) {
+	withFixture(t, "new topic", func(_ *testing.T, w *fixture) {
+		c := w.dial()
+		w.wantProduce(c, 7, 0, kerr.UnknownTopicOrPartition)
+		w.create("events", []kafka.NodeID{1})
+		w.wantProduce(c, 7, 1, kerr.NotEnoughReplicas)
+		w.wantProduce(c, 7, 2, kerr.NotEnoughReplicas)
+		w.wantProduce(c, 8, 5, nil) // The state of this producer may have expired.
+		for sequence := range int32(3) {
+			w.wantProduce(c, 7, sequence, nil)
+		}
+	})
+	withFixture(t, "new leader and expired producer", func(_ *testing.T, w *fixture) {
+		c := w.dial()
+		w.create("events", []kafka.NodeID{2, 1})
+		w.wantProduce(c, 7, 5, kerr.NotLeaderForPartition)
+		w.wantProduce(c, 7, 6, kerr.NotLeaderForPartition)
+		w.apply(&metadata.PartitionChangeRecord{
+			TopicID: w.ids["events"], Leader: 1, LeaderRecoveryState: metadata.RecoveryUnchanged,
+		})
+		w.wantProduce(c, 7, 6, kerr.NotEnoughReplicas)
+		w.wantProduce(c, 7, 5, nil)
+	})
+	withFixture(t, "retry on another connection", func(_ *testing.T, w *fixture) {
+		c := w.dial()
+		w.wantProduce(c, 7, 0, kerr.UnknownTopicOrPartition)
+		w.create("events", []kafka.NodeID{1})
+		w.wantProduce(w.dial(), 7, 0, nil)
+		w.wantProduce(c, 7, 2, kerr.OutOfOrderSequenceNumber)
+		w.wantProduce(c, 7, 1, nil)
+	})
+	withFixture(t, "too many rejections and no retry", func(_ *testing.T, w *fixture) {
+		c := w.dial()
+		for producer := range kafka.ProducerID(maxPendingRetries + 1) {
+			w.wantProduce(c, producer, 0, kerr.UnknownTopicOrPartition)
+		}
+		w.create("events", []kafka.NodeID{1})
+		w.wantProduce(c, maxPendingRetries, 1, kerr.NotEnoughReplicas)
+		w.wantProduce(c, maxPendingRetries, 0, nil)
+		w.wantProduce(c, maxPendingRetries, 1, nil)
+		w.wantProduce(c, 7, 1, kerr.NotEnoughReplicas)
+		time.Sleep(retryWindow) // The time is virtual.
+		w.wantProduce(c, 7, 1, nil)
+	})
+}
