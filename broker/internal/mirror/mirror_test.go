@@ -578,6 +578,15 @@ func TestTargetIsNotPromotedWithoutItsDelayTopic(t *testing.T) {
 	}
 }
 
+func TestDeadLettersAreNotPromotedWithoutTheirRedriveLog(t *testing.T) {
+	source, standby := startPair(t, "errors.deadletterqueue.group.enable=true")
+	source.CreateTopic("a"+admin.RedriveLogSuffix, 1)
+	spec := source.spec()
+	spec.Topics.Include = []string{"a"}
+	must.OK(t, standby.admin.PutMirror(t.Context(), mirrortag.PutArgs{Spec: *spec, Create: true}))
+	standby.awaitProblem("a.redrives is not copied")
+}
+
 func TestCopyOfAQueueIgnoresTheDisklessDefault(t *testing.T) {
 	t.Parallel()
 	source, standby := startSite(t, 1), startSite(t, 1, "moldau.store.url="+t.TempDir(), "log.diskless.enable=true")

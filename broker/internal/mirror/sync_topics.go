@@ -53,7 +53,7 @@ func (r *round) copyTopics(ctx context.Context) error {
 	var changes []metadata.MirroredTopicChange
 	for _, name := range followed {
 		r.checkReplicas(image, name)
-		r.checkDelayTopic(image, name)
+		r.checkCompanions(image, name)
 		if change := r.newChange(image, name); isBehind(image.Topic(name), change.SourceEpochs) {
 			changes = append(changes, change)
 		}
@@ -230,19 +230,31 @@ func isQueue(overrides map[string]string) bool {
 	return strings.EqualFold(overrides["moldau.queue.enable"], "true")
 }
 
-// checkDelayTopic reports a target whose delay topic is neither copied nor excluded. It knows only the conventional
-// name, because the mirror does not read the settings of topics that it does not select.
-func (r *round) checkDelayTopic(image *metadata.Image, target string) {
-	name := target + ".delayed"
-	if r.topology.topics[name] == nil || !isQueue(image.TopicConfig(target)) || r.selectsTopic(name) ||
-		image.MirroredTopic(name).State != "" {
-		return
-	}
-	if isAllowed, _ := (mirrortag.Filter{Exclude: r.definition.Spec.Topics.Exclude}).Compile(); isAllowed(name) {
-		r.problems = append(r.problems, problem{mirrortag.Problem{
-			Topic: target, Message: "the records that wait in " + name + " are not copied",
-			Hint: "add it to --topic or --exclude-topic with 'moldau mirrors alter " + r.name + "'",
-		}, blocks})
+// companions lists the topics without which the copy of another topic is incomplete. If a topic has the setting, the
+// name of its companion has the suffix.
+var companions = []struct{ setting, suffix, problem string }{
+	{"moldau.queue.enable", ".delayed", "the records that wait in %s are not copied"},
+	{
+		"errors.deadletterqueue.group.enable", ".redrives",
+		"%s is not copied, so a redrive in this cluster would repeat those of the source",
+	},
+}
+
+// checkCompanions reports the companions of a topic that are neither copied nor excluded. It knows only their
+// conventional names, because the mirror does not read the settings of topics that it does not select.
+func (r *round) checkCompanions(image *metadata.Image, topic string) {
+	for _, c := range companions {
+		name := topic + c.suffix
+		if r.topology.topics[name] == nil || !strings.EqualFold(image.TopicConfig(topic)[c.setting], "true") ||
+			r.selectsTopic(name) || image.MirroredTopic(name).State != "" {
+			continue
+		}
+		if isAllowed, _ := (mirrortag.Filter{Exclude: r.definition.Spec.Topics.Exclude}).Compile(); isAllowed(name) {
+			r.problems = append(r.problems, problem{mirrortag.Problem{
+				Topic: topic, Message: fmt.Sprintf(c.problem, name),
+				Hint: "add it to --topic or --exclude-topic with 'moldau mirrors alter " + r.name + "'",
+			}, blocks})
+		}
 	}
 }
 
