@@ -78,7 +78,9 @@ func (p *pipeline) createConnectors() {
 			"database.user": "capture", "database.password": "capture-secret",
 			"table.include.list": "public.items", "topic.prefix": prefix, "slot.name": prefix,
 			"exactly.once.support": "required", "max.batch.size": "200",
-			"moldau.slot.release.timeout.ms": fmt.Sprint(sessionTimeout.Milliseconds()),
+			"moldau.slot.release.timeout.ms":                   fmt.Sprint(sessionTimeout.Milliseconds()),
+			"snapshot.select.statement.overrides":              "public.items",
+			"snapshot.select.statement.overrides.public.items": fmt.Sprintf(snapshotQuery, initialRows),
 		}
 		maps.Copy(config, more)
 		return config

@@ -27,11 +27,10 @@ const (
 )
 
 // sourceSchema assigns a unique number to each version of a row, and writes each change to the journal.
-// jsonb_populate_record ignores the note until that column exists. The policy blocks a snapshot in the middle of the
-// table while another session holds an advisory lock.
+// jsonb_populate_record ignores the note until that column exists.
 const sourceSchema = `
 CREATE TABLE items (id bigint PRIMARY KEY, version bigint NOT NULL DEFAULT 1, body text NOT NULL);
-ALTER TABLE items REPLICA IDENTITY FULL, ENABLE ROW LEVEL SECURITY;
+ALTER TABLE items REPLICA IDENTITY FULL;
 INSERT INTO items SELECT i, 1, md5(i::text) FROM generate_series(1, %[1]d) i;
 CREATE SEQUENCE versions START 2;
 CREATE TABLE journal (n bigserial PRIMARY KEY, op text, item jsonb);
@@ -47,8 +46,10 @@ END $$;
 CREATE TRIGGER record_change BEFORE INSERT OR UPDATE OR DELETE ON items FOR EACH ROW EXECUTE FUNCTION record_change();
 CREATE PUBLICATION dbz_publication FOR TABLE items;
 CREATE USER capture REPLICATION PASSWORD 'capture-secret';
-GRANT SELECT ON items TO capture;
-CREATE POLICY gate ON items USING (id <> %[1]d * 2 / 3 OR pg_advisory_xact_lock_shared(1) IS NOT NULL);`
+GRANT SELECT ON items TO capture;`
+
+// snapshotQuery blocks in the middle of the table while another session holds an advisory lock.
+const snapshotQuery = "SELECT * FROM public.items WHERE id <> %d * 2 / 3 OR pg_advisory_xact_lock_shared(1) IS NOT NULL"
 
 func (p *pipeline) createTables() {
 	p.source.Exec(p.t, "postgres", fmt.Sprintf(sourceSchema, initialRows))
