@@ -282,9 +282,7 @@ func (p *produceRequest) appendAll() {
 			}
 			if err != nil {
 				a.Discard()
-				if kerr.IsRetriable(kerr.ErrorForCode(protocol.Code(err))) {
-					retries.reject(t, j)
-				}
+				retries.reject(t, j, err)
 			}
 			p.appended = append(p.appended, a)
 			topicResp.Partitions = append(topicResp.Partitions, p.partitionResponse(tp, &a, err))
@@ -393,7 +391,7 @@ func (p *produceRequest) appendBatch(
 	r *replica.Replica, batch record.Batch, proof producerstate.VerificationResult, appendMs int64, hasPredecessor bool,
 ) (replica.Appended, error) {
 	if hasPredecessor {
-		// The log checks the sequence numbers of a producer that it knows, and then returns the same error as Kafka.
+		// The log detects a gap if it knows the producer. The flag would replace Kafka's error for that gap.
 		_, isKnown := r.Log().NextSequence(batch.ProducerID(), batch.ProducerEpoch())
 		hasPredecessor = !isKnown
 	}

@@ -5,9 +5,11 @@ import (
 	"maps"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/protocol"
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
@@ -26,14 +28,14 @@ const (
 // Java would repeat it until it times out, and librdkafka would report a success for records that were never stored.
 //
 // Differs from Kafka: if a producer's first batch in a partition gets a retriable error, its later batches on that
-// connection get NOT_ENOUGH_REPLICAS until it has sent the first one again, for up to 30 seconds. Kafka can append the
-// later batches, and then never accepts the first.
+// connection get NOT_ENOUGH_REPLICAS until it has sent the first one again, or has not done so for 30 seconds. Kafka
+// can append the later batches, and then never accepts the first.
 type pendingRetries struct {
-	// earliest holds the rejected batch with the lowest sequence number of each stream.
+	// earliest holds the rejected batch with the lowest sequence number for each key of sequenceOf.
 	earliest map[uint64]rejectedBatch
 	sweptAt  time.Time
 	// overflowedAt is the last time at which a rejected batch did not fit into earliest. For retryWindow after that,
-	// every batch whose sequence number is above 0 is assumed to follow such a batch.
+	// a batch with a sequence number above 0 is assumed to follow such a batch, unless it is a retry.
 	overflowedAt time.Time
 }
 
@@ -42,17 +44,16 @@ type rejectedBatch struct {
 	at       time.Time
 }
 
-var streamSeed = maphash.MakeSeed()
+var keySeed = maphash.MakeSeed()
 
-// sequenceOf returns the base sequence of a partition's batch, and a hash of its producer and partition. It uses the
-// topic as the request names it, because this broker may not know the topic yet. ok is false unless the batch is
-// idempotent.
-func sequenceOf(t *kmsg.ProduceRequestTopic, index int) (stream uint64, sequence int32, ok bool) {
+// sequenceOf returns a hash of a batch's partition, producer ID and epoch, and its base sequence. It uses the topic as
+// the request names it, because this broker may not know the topic yet. ok is false unless the batch is idempotent.
+func sequenceOf(t *kmsg.ProduceRequestTopic, index int) (key uint64, sequence int32, ok bool) {
 	b := record.Batch(t.Partitions[index].Records)
 	if len(b) < record.HeaderSize || !b.HasProducerID() {
 		return 0, 0, false
 	}
-	return maphash.Comparable(streamSeed, struct {
+	return maphash.Comparable(keySeed, struct {
 		topic     string
 		topicID   kafka.UUID
 		partition int32
@@ -61,7 +62,7 @@ func sequenceOf(t *kmsg.ProduceRequestTopic, index int) (stream uint64, sequence
 	}{t.Topic, t.TopicID, t.Partitions[index].Partition, b.ProducerID(), b.ProducerEpoch()}), b.BaseSequence(), true
 }
 
-// receive reports whether the batch in t.Partitions[index] follows one that its producer has not retried yet. If the
+// receive reports whether the batch in t.Partitions[index] may follow one that its producer has not retried yet. If the
 // batch is that retry, receive forgets the rejection.
 func (p *pendingRetries) receive(t *kmsg.ProduceRequestTopic, index int) (hasPredecessor bool) {
 	if p.earliest == nil {
@@ -76,21 +77,27 @@ func (p *pendingRetries) receive(t *kmsg.ProduceRequestTopic, index int) (hasPre
 			p.earliest = nil
 		}
 	}
-	stream, sequence, ok := sequenceOf(t, index)
+	key, sequence, ok := sequenceOf(t, index)
 	if !ok {
 		return false
 	}
-	if rejected, ok := p.earliest[stream]; ok && rejected.sequence < sequence {
+	if rejected, ok := p.earliest[key]; !ok {
+		return hasOverflowed && sequence > 0
+	} else if rejected.sequence < sequence {
 		return true
 	}
-	delete(p.earliest, stream)
-	return hasOverflowed && sequence > 0
+	delete(p.earliest, key) // A producer retries in order, so no earlier batch is missing even after an overflow.
+	return false
 }
 
-// reject records a retriable error for a batch that has been passed to receive.
-func (p *pendingRetries) reject(t *kmsg.ProduceRequestTopic, index int) {
-	stream, sequence, ok := sequenceOf(t, index)
-	if _, hasEarlier := p.earliest[stream]; !ok || hasEarlier {
+// reject records the error of a batch that has been passed to receive, if the producer may send its records again. Java
+// also does so after MESSAGE_TOO_LARGE, in smaller batches.
+func (p *pendingRetries) reject(t *kmsg.ProduceRequestTopic, index int, err error) {
+	if code := protocol.Code(err); !kerr.IsRetriable(kerr.ErrorForCode(code)) && code != kerr.MessageTooLarge.Code {
+		return
+	}
+	key, sequence, ok := sequenceOf(t, index)
+	if _, hasEarlier := p.earliest[key]; !ok || hasEarlier {
 		return
 	}
 	if len(p.earliest) == maxPendingRetries {
@@ -100,5 +107,5 @@ func (p *pendingRetries) reject(t *kmsg.ProduceRequestTopic, index int) {
 	if p.earliest == nil {
 		p.earliest = map[uint64]rejectedBatch{}
 	}
-	p.earliest[stream] = rejectedBatch{sequence, time.Now()}
+	p.earliest[key] = rejectedBatch{sequence, time.Now()}
 }

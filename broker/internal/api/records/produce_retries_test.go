@@ -14,12 +14,12 @@ import (
 )
 
 // wantProduce sends an idempotent batch to the topic events, and checks the error.
-func (w *fixture) wantProduce(c *client, producer kafka.ProducerID, sequence int32, want error) {
+func (w *fixture) wantProduce(c *client, producer kafka.ProducerID, sequence int32, want error, value ...byte) {
 	w.t.Helper()
 	options := record.NewOptions(0)
 	options.ProducerID, options.ProducerEpoch, options.BaseSequence = producer, 0, sequence
 	b := record.NewBuilder(options)
-	b.Append(time.Now().UnixMilli(), nil, []byte("v"))
+	b.Append(time.Now().UnixMilli(), nil, value)
 	resp := call[*kmsg.ProduceResponse](c, w.produce(produceTopicIDs-1, 1, "events", b.Build(), 0))
 	if got := resp.Topics[0].Partitions[0].ErrorCode; got != protocol.Code(want) {
 		w.t.Fatalf("producer %d, sequence %d: got %v, want %v", producer, sequence, kerr.ErrorForCode(got), want)
@@ -49,6 +49,12 @@ func TestBatchDoesNotOvertakeRejectedFirstBatch(t *testing.T) {
 		w.wantProduce(c, 7, 6, kerr.NotEnoughReplicas)
 		w.wantProduce(c, 7, 5, nil)
 	})
+	withFixture(t, "batch that must be split", func(_ *testing.T, w *fixture) {
+		c := w.dial()
+		w.create("events", []kafka.NodeID{1})
+		w.wantProduce(c, 7, 0, kerr.MessageTooLarge, make([]byte, w.config.MaxMessageBytes)...)
+		w.wantProduce(c, 7, 1, kerr.NotEnoughReplicas)
+	})
 	withFixture(t, "retry on another connection", func(_ *testing.T, w *fixture) {
 		c := w.dial()
 		w.wantProduce(c, 7, 0, kerr.UnknownTopicOrPartition)
@@ -66,6 +72,9 @@ func TestBatchDoesNotOvertakeRejectedFirstBatch(t *testing.T) {
 		w.wantProduce(c, maxPendingRetries, 1, kerr.NotEnoughReplicas)
 		w.wantProduce(c, maxPendingRetries, 0, nil)
 		w.wantProduce(c, maxPendingRetries, 1, nil)
+		w.wantProduce(c, 8, 0, nil) // This makes room for a producer whose state has expired.
+		w.wantProduce(c, 2*maxPendingRetries, 5, kerr.NotEnoughReplicas)
+		w.wantProduce(c, 2*maxPendingRetries, 5, nil)
 		w.wantProduce(c, 7, 1, kerr.NotEnoughReplicas)
 		time.Sleep(retryWindow) // The time is virtual.
 		w.wantProduce(c, 7, 1, nil)
