@@ -228,7 +228,7 @@ type MirrorChange struct {
 	Delete  bool    `json:"delete,omitempty"`
 	// ACLs, if not nil, replaces the ACLs that the mirror has created.
 	ACLs []acl.Binding `json:"acls,omitzero"`
-	// Group, if not empty, names a group on which GroupConfigs are set.
+	// Group, if not empty, names a group whose settings GroupConfigs replaces.
 	Group        string                `json:"group,omitempty"`
 	GroupConfigs map[string]string     `json:"groupConfigs,omitempty"`
 	Topics       []MirroredTopicChange `json:"topics,omitempty"`

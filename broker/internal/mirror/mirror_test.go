@@ -514,25 +514,38 @@ func TestShareGroupThatABackoffHoldsBackIsReported(t *testing.T) {
 func TestShareGroupKeepsItsOffsetAndSettings(t *testing.T) {
 	source, standby := startPair(t)
 	source.Produce("a", "0", "1")
-	const key, value = "share.isolation.level", "read_committed"
-	must.Get(source.Client().Request(t.Context(), &kmsg.IncrementalAlterConfigsRequest{
-		Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
-			ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "q",
-			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: key, Value: new(value)}},
-		}},
-	}))
+	const key = "share.isolation.level"
+	alter := func(op kmsg.IncrementalAlterConfigOp, name, value string) {
+		must.Get(source.Client().Request(t.Context(), &kmsg.IncrementalAlterConfigsRequest{
+			Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+				ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "q",
+				Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Op: op, Value: &value}},
+			}},
+		}))
+	}
+	alter(kmsg.IncrementalAlterConfigOpSet, key, "read_committed")
 	standby.mirror(source)
 	must.Eventually(t, "the start offset is copied", func() bool {
 		source.kadm.AlterShareGroupOffsets(t.Context(), "q", offsetInA(1))
 		queue := &client.Group{Group: "q", Type: client.ShareGroup}
 		return client.FetchProgress(t.Context(), standby.Client(), queue)["q"].Offsets["a"][0].At == 1
 	})
-	must.Eventually(t, "the setting is copied", func() bool {
+	isolation := func() string {
 		req := kmsg.DescribeConfigsRequest{Resources: []kmsg.DescribeConfigsRequestResource{
 			{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "q", ConfigNames: []string{key}},
 		}}
-		return *must.Get(req.RequestWith(t.Context(), standby.Client())).Resources[0].Configs[0].Value == value
-	})
+		return *must.Get(req.RequestWith(t.Context(), standby.Client())).Resources[0].Configs[0].Value
+	}
+	must.Eventually(t, "the setting is copied", func() bool { return isolation() == "read_committed" })
+
+	alter(kmsg.IncrementalAlterConfigOpDelete, key, "")
+	alter(kmsg.IncrementalAlterConfigOpSet, "errors.deadletterqueue.topic.name", "dlq.a")
+	spec := source.spec()
+	spec.Topics.Exclude = []string{"dlq.a"}
+	must.OK(t, standby.admin.PutMirror(t.Context(), mirrortag.PutArgs{Spec: *spec}))
+	source.CreateTopic("dlq.a", 1)
+	must.Eventually(t, "the setting is removed", func() bool { return isolation() == "read_uncommitted" })
+	standby.awaitProblem("dead-letter topic dlq.a")
 }
 
 func TestPatternWithoutMatchIsReported(t *testing.T) {

@@ -94,16 +94,19 @@ func (r *round) copyShareConfigs(ctx context.Context) {
 	}
 	described, requestErr := r.source.readConfigs(ctx, kmsg.ConfigResourceTypeGroupConfig, names)
 	for _, name := range names {
-		resource, changed := described[name], map[string]string{}
+		// Keep only the local settings that the source does not know, such as Moldau's own if it runs Apache Kafka.
+		resource, local, wanted := described[name], r.service.image().GroupConfig(name), map[string]string{}
+		maps.Copy(wanted, local)
 		for _, c := range resource.Configs {
-			isOverride := c.Source == kmsg.ConfigSourceGroupConfig && c.Value != nil
-			if isOverride && r.service.image().GroupConfig(name)[c.Name] != *c.Value {
-				changed[c.Name] = *c.Value
+			delete(wanted, c.Name)
+			if c.Source == kmsg.ConfigSourceGroupConfig && c.Value != nil {
+				wanted[c.Name] = *c.Value
 			}
 		}
+		r.checkDeadLetterTopic(name, wanted["errors.deadletterqueue.topic.name"])
 		err := cmp.Or(requestErr, sourceError(resource.ErrorCode))
-		if err == nil && len(changed) > 0 {
-			err = r.service.commitAll(ctx, metadata.MirrorChange{Mirror: r.name, Group: name, GroupConfigs: changed})
+		if err == nil && !maps.Equal(wanted, local) {
+			err = r.service.commitAll(ctx, metadata.MirrorChange{Mirror: r.name, Group: name, GroupConfigs: wanted})
 		}
 		if err != nil {
 			r.fullProblems = append(r.fullProblems, problem{mirrortag.Problem{
@@ -111,5 +114,17 @@ func (r *round) copyShareConfigs(ctx context.Context) {
 				Message: fmt.Sprintf("the settings of the share group %s are not copied: %s", name, messageOf(err)),
 			}, effectOf(err)})
 		}
+	}
+}
+
+// checkDeadLetterTopic reports a problem if a share group would lose its dead-letter topic in a promotion.
+func (r *round) checkDeadLetterTopic(group, topic string) {
+	if r.topology.topics[topic] != nil && !r.selectsTopic(topic) && r.service.image().Topic(topic) == nil {
+		r.fullProblems = append(r.fullProblems, problem{mirrortag.Problem{
+			Group:   group,
+			Message: fmt.Sprintf("the dead-letter topic %s of the share group %s is not copied", topic, group),
+			Hint: "add it to --topic with 'moldau mirrors alter " + r.name + "', " +
+				"or create it in this cluster with errors.deadletterqueue.group.enable=true",
+		}, blocks})
 	}
 }

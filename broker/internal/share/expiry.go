@@ -38,7 +38,9 @@ var expiryScans = sync.Pool{New: func() any { return new(expiryScan) }}
 
 // newExpiryScanLocked returns nil if no record can expire. Otherwise the caller must put the result in expiryScans.
 func (p *partition) newExpiryScanLocked(now time.Time) *expiryScan {
-	maxAgeMs, usesHeader := p.core.Config.Queue.MaxAgeMs, p.isQueueTopic()
+	// A dead letter keeps the expires-at header of its record, which does not apply to the letter.
+	usesHeader := p.isQueueTopic() && !p.replica.Log().Config().DeadLetterQueueGroupEnable
+	maxAgeMs := p.core.Config.Queue.MaxAgeMs
 	if maxAgeMs == 0 && !usesHeader {
 		return nil
 	}

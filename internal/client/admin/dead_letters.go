@@ -254,10 +254,14 @@ func (cl *Client) openDeadLetters(ctx context.Context, sel DeadLetterSelection) 
 	}
 	options := q.fetchOptions()
 	options.Uncommitted, options.KeepMarkers, options.FetchSize = true, true, sourceFetchSize
+	committed := q.fetchOptions()
+	committed.AwaitTransactions, committed.FetchSize = true, sourceFetchSize
 	for name := range progress[sel.Group].Offsets {
 		t, err := fetch.Lookup(ctx, cl.kgo, name, options)
 		if err == nil {
-			q.sources[name] = &sourceTopic{Topic: t, id: uuid(t.ID)}
+			q.sources[name] = &sourceTopic{
+				Topic: t, id: uuid(t.ID), committed: &sourceTopic{Topic: fetch.NewTopic(cl.kgo, t.Metadata, committed)},
+			}
 		} else if !errors.Is(err, fetch.ErrNoTopic) {
 			return nil, err
 		}

@@ -32,8 +32,9 @@ const (
 // RedriveRequest selects the dead letters to send back.
 type RedriveRequest struct {
 	DeadLetterSelection
-	// Force also sends records that cannot be verified, or that an interrupted redrive may have sent. It does not apply
-	// to letters with the status LetterRedriven, or to topics that the group does not consume.
+	// Force also sends records that cannot be verified, that may have been sent, that were aborted, or whose topic is
+	// compacted. It does not apply to topics that the group does not consume. It applies to a letter with the status
+	// LetterRedriven only if IDs names the letter and the queue no longer has the redriven record.
 	Force bool
 }
 
@@ -236,12 +237,17 @@ func (r *redrive) add(ctx context.Context, l *DeadLetter, letter *kgo.Record) er
 		return nil
 	}
 	r.missingIDs = slices.DeleteFunc(r.missingIDs, func(id string) bool { return id == l.ID })
-	if l.Status == LetterRedriven {
+	if isSent, err := r.isSent(ctx, l); err != nil {
+		return err
+	} else if isSent {
 		r.result.Skipped++
 		return nil
 	}
 	source := r.sources[l.Source.Topic]
 	original, doubt, err := source.findOriginal(ctx, l, letter)
+	if original != nil && doubt == "" && !r.force {
+		doubt, err = source.sideEffect(ctx, l.Source, original)
+	}
 	if err != nil {
 		return err
 	}
@@ -269,6 +275,21 @@ func (r *redrive) add(ctx context.Context, l *DeadLetter, letter *kgo.Record) er
 		return nil
 	}
 	return r.flush(ctx)
+}
+
+// isSent reports whether a letter's record has been sent back. After a failover, the redrive log can be ahead of the
+// queue. If the letter is selected by its ID, isSent therefore also searches the queue.
+func (r *redrive) isSent(ctx context.Context, l *DeadLetter) (bool, error) {
+	at, source := l.Source, r.sources[l.Source.Topic]
+	if l.Status != LetterRedriven || len(r.IDs) == 0 || source == nil {
+		return l.Status == LetterRedriven, nil
+	}
+	if err := r.flush(ctx); err != nil { // The batch may hold the record for a duplicate of this letter.
+		return false, err
+	}
+	r.cl.progressf("Searching from %s for the record of an earlier redrive", at)
+	found, isComplete, err := source.findRedriven(ctx, at.Partition, at.Offset+1, r.log.entries[at])
+	return len(found) > 0 || !isComplete && !r.force, err
 }
 
 func (r *redrive) refuse(id string, err error) {

@@ -33,6 +33,8 @@ type sourceTopic struct {
 	settings map[string]string
 	ends     []int64
 	cache    map[int32][]*kgo.Record
+	// committed reads the same topic without aborted records.
+	committed *sourceTopic
 }
 
 // contains reports whether the topic has ever had a record at a location.
@@ -98,6 +100,20 @@ func (t *sourceTopic) findOriginal(
 	default:
 		return letter, "", nil
 	}
+}
+
+// sideEffect describes the harm that other readers would suffer if a result of findOriginal were sent again, if any.
+func (t *sourceTopic) sideEffect(ctx context.Context, at LetterSource, original *kgo.Record) (string, error) {
+	if strings.Contains(t.settings["cleanup.policy"], "compact") {
+		return "the topic is compacted, so the record would replace any newer value of its key", nil
+	}
+	if original.Attrs.IsTransactional() {
+		t.committed.ends = t.ends
+		if found, err := t.committed.read(ctx, at); found == nil {
+			return "its producer has aborted the record, and a redrive would commit it", err
+		}
+	}
+	return "", nil
 }
 
 func isOriginalHeader(h kgo.RecordHeader) bool { return !strings.HasPrefix(h.Key, deadLetterPrefix) }

@@ -313,3 +313,50 @@ func TestLimitedRedriveRejectsALogWithManyEntriesForOneRecord(t *testing.T) {
 		q.wantRedrive(limited, "0 0 0", "too many records")
 	})
 }
+
+func TestRedriveNeedsForceForAnAbortedRecord(t *testing.T) {
+	t.Parallel()
+	withQueue(t, func(q *queueTest) {
+		producer := q.broker.Client(kgo.TransactionalID("t"))
+		for _, end := range []kgo.TransactionEndTry{kgo.TryAbort, kgo.TryCommit} {
+			must.OK(q.T, cmp.Or(producer.BeginTransaction(),
+				producer.ProduceSync(q.Context(), newRecord("jobs", "a")).FirstErr(),
+				producer.EndTransaction(q.Context(), end)))
+		}
+		q.produce(newLetter(0, "a"), newLetter(2, "a"))
+		q.wantRedrive(allLetters, "1 0 1", "jobs-0@0: its producer has aborted")
+		q.wantRedrive(forcedLetters, "1 1 0")
+	})
+}
+
+func TestRedriveNeedsForceForACompactedTopic(t *testing.T) {
+	t.Parallel()
+	withQueue(t, func(q *queueTest) {
+		_, err := kadm.NewClient(q.kafka).AlterTopicConfigs(q.Context(),
+			[]kadm.AlterConfig{{Name: "cleanup.policy", Value: new("compact")}}, "jobs")
+		must.OK(q.T, err)
+		q.produce(&kgo.Record{Topic: "jobs", Key: []byte("k"), Value: []byte("old")}, newLetter(0, ""))
+		q.wantRedrive(allLetters, "0 0 1", "newer value")
+		q.wantRedrive(forcedLetters, "1 0 0")
+	})
+}
+
+// After a failover, the redrive log can be ahead of the queue.
+func TestRedriveByIDSendsARecordThatTheQueueHasLost(t *testing.T) {
+	t.Parallel()
+	withQueue(t, func(q *queueTest) {
+		q.produce(newRecord("jobs", "0"), newLetter(0, "0"), newLetter(0, "0"))
+		q.wantRedrive(allLetters, "1 1 0")
+		_, err := kadm.NewClient(q.kafka).DeleteTopic(q.Context(), "jobs")
+		must.OK(q.T, err)
+		time.Sleep(time.Minute) // The time is virtual.
+		q.broker.CreateTopic("jobs", 1)
+		q.subscribe()
+		q.produce(newRecord("jobs", "0"))
+		q.wantStatuses("redriven redriven")
+		byID := allLetters
+		byID.IDs = []string{"0@0", "0@1"}
+		q.wantRedrive(byID, "1 1 0")
+		q.wantRedrive(byID, "0 2 0")
+	})
+}

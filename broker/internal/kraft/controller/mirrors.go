@@ -83,7 +83,7 @@ func (c *Core) changeMirrorDefinition(change *metadata.MirrorChange) ([]metadata
 		return c.deleteMirror(name)
 	case change.Group != "" && len(change.Group) <= math.MaxInt16:
 		return c.setConfigs(metadata.ConfigResource{Type: metadata.ResourceGroup, Name: change.Group},
-			change.GroupConfigs, func(string) bool { return false })
+			change.GroupConfigs, func(string) bool { return true })
 	case change.ACLs != nil && mirror.Spec.ACLs && !mirror.IsStopped:
 		return c.replaceMirroredACLs(name, change.ACLs)
 	}
