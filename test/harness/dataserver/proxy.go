@@ -1,6 +1,8 @@
 package dataserver
 
 import (
+	"bytes"
+	"context"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -20,6 +22,12 @@ type Proxy struct {
 	delay        atomic.Int64
 	loseResponse atomic.Bool
 	isDown       atomic.Bool
+	hold         atomic.Pointer[hold]
+}
+
+type hold struct {
+	text     []byte
+	released <-chan struct{}
 }
 
 // StartProxy starts a proxy for the server at the given address.
@@ -60,6 +68,9 @@ func (p *Proxy) forward(t testing.TB, to, from net.Conn, isResponse bool) {
 		if delay := time.Duration(p.delay.Load()); delay > 0 && pause.For(t.Context(), delay) != nil {
 			return
 		}
+		if h := p.hold.Load(); h != nil && bytes.Contains(buffer[:n], h.text) {
+			<-h.released
+		}
 		if _, err := to.Write(buffer[:n]); err != nil {
 			return
 		}
@@ -85,3 +96,10 @@ func (p *Proxy) LoseNextResponse() { p.loseResponse.Store(true) }
 
 // SetDelay delays every further piece of data in both directions.
 func (p *Proxy) SetDelay(delay time.Duration) { p.delay.Store(int64(delay)) }
+
+// HoldAt blocks each connection at its first piece of data that contains text, until resume is called or ctx is done.
+func (p *Proxy) HoldAt(ctx context.Context, text string) (resume func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	p.hold.Store(&hold{[]byte(text), ctx.Done()})
+	return cancel
+}

@@ -248,13 +248,12 @@ func kafkaGoProduce(ctx context.Context, w *kafka.Writer, n int) error {
 		})
 	}
 	var err error
-	for range 50 { // Retry, because the kafka-go writer does not wait for a topic that is being created.
-		if err = w.WriteMessages(ctx, records...); !errors.Is(err, kafka.UnknownTopicOrPartition) &&
-			!errors.Is(err, kafka.LeaderNotAvailable) {
-			break
-		}
-	}
-	return errors.Join(err, w.Close())
+	// Retry, because the kafka-go writer does not wait for a topic that is being created.
+	timeout := eventually(ctx, "the topic exists", func() bool {
+		err = w.WriteMessages(ctx, records...)
+		return !errors.Is(err, kafka.UnknownTopicOrPartition) && !errors.Is(err, kafka.LeaderNotAvailable)
+	})
+	return errors.Join(timeout, err, w.Close())
 }
 
 func kafkaGoRead(ctx context.Context, c kafka.ReaderConfig, n int) error {

@@ -32,10 +32,10 @@ type node struct {
 }
 
 // proxy returns the address of a new proxy for a server.
-func (p *pipeline) proxy(server string) string {
+func (p *pipeline) proxy(server string) *dataserver.Proxy {
 	proxy := dataserver.StartProxy(p.t, server)
 	p.proxies = append(p.proxies, proxy)
-	return proxy.Addr
+	return proxy
 }
 
 // startNodes starts the cluster, and does not wait until it is ready.
@@ -58,7 +58,7 @@ func (p *pipeline) startNodes() {
 		log := must.Get(os.Create(filepath.Join(logDir, fmt.Sprintf("node-%d.log", n.ID))))
 		n.Log = log
 		n.Overrides = append(n.Overrides, "moldau.connect.listener="+worker,
-			"advertised.listeners=PLAINTEXT://"+p.proxy(cluster.Brokers[i])+",CONTROLLER://"+cluster.Controllers[i])
+			"advertised.listeners=PLAINTEXT://"+p.proxy(cluster.Brokers[i]).Addr+",CONTROLLER://"+cluster.Controllers[i])
 		n.Launch()
 		p.nodes = append(p.nodes, &node{Node: n, connectURL: "http://" + worker})
 		p.t.Cleanup(func() {
@@ -68,9 +68,9 @@ func (p *pipeline) startNodes() {
 	}
 }
 
-func (p *pipeline) createConnectors() {
+func (p *pipeline) createConnectors(sourceAddr string) {
 	const avro = "io.confluent.connect.avro.AvroConverter"
-	host, port, _ := net.SplitHostPort(p.proxy(p.source.Addr))
+	host, port, _ := net.SplitHostPort(sourceAddr)
 	source := func(prefix string, more map[string]string) map[string]string {
 		config := map[string]string{
 			"connector.class": "io.debezium.connector.postgresql.PostgresConnector", "plugin.name": "pgoutput",
@@ -78,9 +78,7 @@ func (p *pipeline) createConnectors() {
 			"database.user": "capture", "database.password": "capture-secret",
 			"table.include.list": "public.items", "topic.prefix": prefix, "slot.name": prefix,
 			"exactly.once.support": "required", "max.batch.size": "200",
-			"moldau.slot.release.timeout.ms":                   fmt.Sprint(sessionTimeout.Milliseconds()),
-			"snapshot.select.statement.overrides":              "public.items",
-			"snapshot.select.statement.overrides.public.items": fmt.Sprintf(snapshotQuery, initialRows),
+			"moldau.slot.release.timeout.ms": fmt.Sprint(sessionTimeout.Milliseconds()),
 		}
 		maps.Copy(config, more)
 		return config
@@ -95,7 +93,7 @@ func (p *pipeline) createConnectors() {
 		}),
 		mirrorSink: {
 			"connector.class": "io.debezium.connector.jdbc.JdbcSinkConnector", "topics": jsonTopic,
-			"connection.url":      "jdbc:postgresql://" + p.proxy(p.mirror.Addr) + "/postgres",
+			"connection.url":      "jdbc:postgresql://" + p.proxy(p.mirror.Addr).Addr + "/postgres",
 			"connection.username": "postgres", "connection.password": dataserver.PostgresPassword,
 			"insert.mode": "upsert", "primary.key.mode": "record_key", "delete.enabled": "true",
 			"schema.evolution": "basic", "collection.name.format": "items",
@@ -103,7 +101,7 @@ func (p *pipeline) createConnectors() {
 		historySink: {
 			"connector.class": "io.confluent.connect.jdbc.JdbcSinkConnector", "topics": "avro.public.items",
 			"tasks.max": "2", "key.converter": avro, "value.converter": avro,
-			"connection.url": "jdbc:mysql://" + p.proxy(p.history.Addr) + "/test", "connection.user": "root",
+			"connection.url": "jdbc:mysql://" + p.proxy(p.history.Addr).Addr + "/test", "connection.user": "root",
 			"insert.mode": "insert", "auto.evolve": "true", "table.name.format": "items",
 			"transforms": "origin", "transforms.origin.type": "org.apache.kafka.connect.transforms.InsertField$Value",
 			"transforms.origin.partition.field": "part",

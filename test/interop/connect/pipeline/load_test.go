@@ -12,7 +12,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/test/harness/dataserver"
 )
@@ -32,6 +31,7 @@ const sourceSchema = `
 CREATE TABLE items (id bigint PRIMARY KEY, version bigint NOT NULL DEFAULT 1, body text NOT NULL);
 ALTER TABLE items REPLICA IDENTITY FULL;
 INSERT INTO items SELECT i, 1, md5(i::text) FROM generate_series(1, %[1]d) i;
+UPDATE items SET body = body || '%[2]s' WHERE id > %[1]d * 2 / 3;
 CREATE SEQUENCE versions START 2;
 CREATE TABLE journal (n bigserial PRIMARY KEY, op text, item jsonb);
 CREATE FUNCTION record_change() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
@@ -48,21 +48,14 @@ CREATE PUBLICATION dbz_publication FOR TABLE items;
 CREATE USER capture REPLICATION PASSWORD 'capture-secret';
 GRANT SELECT ON items TO capture;`
 
-// snapshotQuery blocks in the middle of the table while another session holds an advisory lock.
-const snapshotQuery = "SELECT * FROM public.items WHERE id <> %d * 2 / 3 OR pg_advisory_xact_lock_shared(1) IS NOT NULL"
+// lastThird marks the initial rows at which the test blocks the snapshots.
+const lastThird = " in the last third"
 
 func (p *pipeline) createTables() {
-	p.source.Exec(p.t, "postgres", fmt.Sprintf(sourceSchema, initialRows))
+	p.source.Exec(p.t, "postgres", fmt.Sprintf(sourceSchema, initialRows, lastThird))
 	// The sink adds the columns __deleted and note. The index is not unique.
 	p.history.Exec(`CREATE TABLE items (arrival BIGINT AUTO_INCREMENT, id BIGINT, version BIGINT, body TEXT,
 		__op TEXT, part INT, INDEX (arrival))`)
-}
-
-// blockSnapshots makes the snapshots wait in the middle of the table until resume is called.
-func (p *pipeline) blockSnapshots() (resume func()) {
-	conn := must.Get(pgx.Connect(p.context(), p.source.URL("postgres")))
-	must.Get(conn.Exec(p.context(), "SELECT pg_advisory_lock(1)"))
-	return func() { conn.Close(p.context()) }
 }
 
 // addColumn adds a column unless it exists, and writes a value to it.

@@ -42,8 +42,9 @@ func TestChangesArriveExactlyOnceDespiteFaults(t *testing.T) {
 	p.history = dataserver.StartMySQL(t)
 	p.createTables()
 
-	resumeSnapshots := p.blockSnapshots()
-	p.createConnectors()
+	source := p.proxy(p.source.Addr)
+	resumeSnapshots := source.HoldAt(t.Context(), lastThird)
+	p.createConnectors(source.Addr)
 	// A row in each target proves that each source has stored an offset, and will therefore stream all later changes.
 	p.awaitProgress(positions{})
 	stopLoad := p.startLoad()
