@@ -58,7 +58,8 @@ func (p *pipeline) startNodes() {
 		log := must.Get(os.Create(filepath.Join(logDir, fmt.Sprintf("node-%d.log", n.ID))))
 		n.Log = log
 		n.Overrides = append(n.Overrides, "moldau.connect.listener="+worker,
-			"advertised.listeners=PLAINTEXT://"+p.proxy(cluster.Brokers[i]).Addr+",CONTROLLER://"+cluster.Controllers[i])
+			"advertised.listeners=PLAINTEXT://"+p.proxy(cluster.Brokers[i]).Addr+
+				",CONTROLLER://"+cluster.Controllers[i])
 		n.Launch()
 		p.nodes = append(p.nodes, &node{Node: n, connectURL: "http://" + worker})
 		p.t.Cleanup(func() {
