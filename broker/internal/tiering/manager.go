@@ -298,7 +298,7 @@ func (m *Manager) transition(
 	return m.meta.Append(ctx, records...)
 }
 
-// onMetadataChange wakes the fetches that have found no segment for their offset.
+// onMetadataChange wakes the fetches that wait for the Index to catch up.
 func (m *Manager) onMetadataChange(id remotemeta.Partition) {
 	m.mu.Lock()
 	p := m.partitions[id]

@@ -28,7 +28,7 @@ type partition struct {
 	replica *replica.Replica
 	addedAt time.Time
 	cached  atomic.Pointer[cachedView]
-	// awaitsMetadata is true if a read has found no segment for its offset.
+	// awaitsMetadata is true if a read waits for the Index to catch up.
 	awaitsMetadata atomic.Bool
 
 	mu   sync.Mutex // mu guards the fields below, and the tasks of the term. It is never held during I/O.

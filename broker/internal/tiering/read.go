@@ -38,6 +38,11 @@ func (p *partition) remoteLog() *remoteread.Log {
 // Read implements replica.Tier.
 func (m *Manager) Read(r *replica.Replica, q replica.RemoteRead) (replica.RemoteRecords, error) {
 	p := m.partitionOf(r)
+	// Outdated metadata can name a segment that compaction has replaced. A reader would get its deleted values, and
+	// then continue in current segments that no longer have the tombstones.
+	if r.Log().Config().Cleanup.Compact && p.mustAwaitMetadata() {
+		return replica.RemoteRecords{}, replica.ErrRemotePending
+	}
 	log := p.remoteLog()
 	log.Reader = q.Reader
 	result, err := m.cache.Read(log, remoteread.Query{
@@ -53,13 +58,22 @@ func (m *Manager) Read(r *replica.Replica, q replica.RemoteRead) (replica.Remote
 		err = kafka.Errorf(kerr.OffsetOutOfRange, "offset %d of %v has just been deleted", q.From, p.id)
 	case errors.Is(err, remoteread.ErrPending), isRace(err):
 		err = replica.ErrRemotePending
-	case errors.Is(err, remoteread.ErrGap) && !p.currentTerm().synced.Load():
-		p.awaitsMetadata.Store(true)
+	case errors.Is(err, remoteread.ErrGap) && p.mustAwaitMetadata():
 		err = replica.ErrRemotePending
 	default:
 		err = p.clientError(err)
 	}
 	return replica.RemoteRecords{}, err
+}
+
+// mustAwaitMetadata reports whether the Index may lack records of earlier terms. If so, the replica's readers are woken
+// when that changes.
+func (p *partition) mustAwaitMetadata() bool {
+	if p.currentTerm().synced.Load() {
+		return false
+	}
+	p.awaitsMetadata.Store(true)
+	return !p.currentTerm().synced.Load() // A sync that has just ended may have missed the flag.
 }
 
 // clientError converts the failure of a remote read. It omits the details, which name the store.

@@ -219,7 +219,7 @@ func (l *load) jumpClocks(rng sim.RNG) {
 func (c *cluster) verifyDeliveries() error {
 	c.awaitWithin(longestDelay+recoveryBound, (*cluster).nothingWaits)
 	c.await(quiescent...)
-	counts := make([]int, len(c.scheduled))
+	deliveries := make([][]string, len(c.scheduled))
 	for p := range int32(partitions) {
 		_, batches := c.readWholeLog(kafka.TopicPartition{Topic: targetTopic, Partition: p})
 		for b, err := range record.Batches(batches) {
@@ -227,7 +227,8 @@ func (c *cluster) verifyDeliveries() error {
 			for r, err := range b.Records(record.DefaultMaxDecompressed) {
 				c.must(err)
 				i, _ := strconv.Atoi(string(r.Value))
-				counts[i]++
+				deliveries[i] = append(deliveries[i], fmt.Sprintf("%v by producer %x in the batch with sequence %d",
+					time.UnixMilli(b.MaxTimestamp()).UTC(), int64(b.ProducerID()), b.BaseSequence()))
 				if early := c.scheduled[i].due.UnixMilli() - b.MaxTimestamp(); early > 0 {
 					return fmt.Errorf("delayed record %d was delivered %d ms early", i, early)
 				}
@@ -235,16 +236,16 @@ func (c *cluster) verifyDeliveries() error {
 		}
 	}
 	for i, s := range c.scheduled {
-		switch n := counts[i]; {
+		switch n := len(deliveries[i]); {
 		case n > 1:
-			return fmt.Errorf("delayed record %d was delivered %d times: %+v", i, n, s)
+			return fmt.Errorf("delayed record %d was delivered %d times: %q", i, n, deliveries[i])
 		case n == 0 && !s.isOptional:
 			return fmt.Errorf("delayed record %d is lost: %+v", i, s)
 		case n == 1 && !s.removedAt.IsZero() && s.removedAt.Before(s.due):
 			return fmt.Errorf("delayed record %d was delivered although it was removed in time: %+v", i, s)
 		}
 	}
-	totals.scheduled.Add(int64(len(counts)))
+	totals.scheduled.Add(int64(len(deliveries)))
 	return nil
 }
 

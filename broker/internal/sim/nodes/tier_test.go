@@ -3,12 +3,14 @@
 package nodes
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -18,6 +20,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/sim"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/objstore/memstore"
 )
@@ -201,4 +204,66 @@ func (c *cluster) fetchFromReplica(
 		return m, nil
 	}
 	return m, &resp.Topics[0].Partitions[0]
+}
+
+// TestRestartedBrokerHidesReplacedSegments starts a broker with an old snapshot of the remote log metadata. If it
+// served a segment that compaction has replaced, a consumer would get a deleted value, and never its tombstone.
+func TestRestartedBrokerHidesReplacedSegments(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := startCluster(t, layout{roles: "cbbb", logDirs: 1, latency: time.Millisecond, tier: eagerTier})
+		defer c.cancel()
+		tp := kafka.TopicPartition{Topic: "profiles"}
+		c.createTopic(tp.Topic, 1, map[string]*string{
+			"cleanup.policy": new("compact"), "min.cleanable.dirty.ratio": new("0"), "local.retention.ms": new("1000"),
+		})
+		rng, m := sim.NewRNG(0), c.leader(tp.Topic, 0)
+		write := func(value []byte) {
+			r := &kgo.Record{Topic: tp.Topic, Key: []byte("k"), Value: value}
+			c.must(c.operator.ProduceSync(c.ctx, r).FirstErr())
+			c.await(func(*cluster) error { return m.checkTierCompacted(tp) })
+		}
+		read := func() []byte {
+			_, p := c.fetchFromReplica(c.ctx, rng, c.operator, kgo.ProcessFetchPartitionOpts{Topic: tp.Topic})
+			if p == nil {
+				return nil
+			}
+			if bytes.Contains(p.RecordBatches, []byte("deleted")) {
+				c.must(errors.New("the broker serves a value that compaction has removed"))
+			}
+			return p.RecordBatches
+		}
+		write([]byte("deleted"))
+		c.inject(rng, fault{"restart", weakens, (*injection).restart}, m, 20*time.Second)
+		c.await(recovered...)
+		c.bucket.add(storeFault{inject: func(op memstore.Op) memstore.Fault {
+			if op.Kind == memstore.Delete { // A restore point also keeps replaced segments.
+				return memstore.FailBefore
+			}
+			return memstore.None
+		}})
+		write(nil)
+
+		m.hold()
+		p, _ := m.current()
+		p.files.Inject(faultfs.Fault{Path: "remote-log-metadata.*", Err: syscall.EMFILE})
+		p.terminate()
+		time.Sleep(20 * time.Second)
+		var toBrokers []link
+		for _, other := range c.brokers {
+			toBrokers = append(toBrokers, link{m.host, other.host})
+		}
+		reconnect := c.network.cut(toBrokers...)
+		m.release()
+		for range 20 {
+			time.Sleep(time.Second)
+			read()
+		}
+		reconnect()
+		c.await(func(*cluster) error {
+			if len(read()) == 0 {
+				return errors.New("the broker serves no records")
+			}
+			return nil
+		})
+	})
 }
