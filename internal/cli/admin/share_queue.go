@@ -176,7 +176,7 @@ See docs/guides/from-rabbitmq-and-sqs.md for the permissions.`,
 	}
 	addLetterFlags(cmd, &r.DeadLetterSelection)
 	cmd.Flags().BoolVar(&r.all, "all", false, "select all letters that exist now")
-	cmd.Flags().BoolVar(&r.Force, "force", false, "also send records that cannot be verified, or may have been sent")
+	cmd.Flags().BoolVar(&r.Force, "force", false, "also send the records that were skipped as unsafe")
 	cmd.Flags().BoolVar(&r.dryRun, "dry-run", false, "list the selected letters, and send nothing")
 	cmdline.Excludes(cmd, "all", "id", "reason")
 	cmdline.Excludes(cmd, "id", "reason")

@@ -64,7 +64,7 @@ func (cl *Client) Redrive(ctx context.Context, req RedriveRequest) (_ *RedriveRe
 		return nil, err
 	}
 	for name, t := range q.sources {
-		// The settings are optional. Without them, more letters need Force, and batches have the default size.
+		// The settings are optional. Without them, all letters need Force, and batches have the default size.
 		t.settings, _ = cl.settingsOf(ctx, kmsg.ConfigResourceTypeTopic, name)
 	}
 	r := &redrive{deadLetterTopic: q, force: req.Force, missingIDs: slices.Clone(req.IDs)}

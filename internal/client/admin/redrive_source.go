@@ -104,7 +104,10 @@ func (t *sourceTopic) findOriginal(
 
 // sideEffect describes the harm that other readers would suffer if a result of findOriginal were sent again, if any.
 func (t *sourceTopic) sideEffect(ctx context.Context, at LetterSource, original *kgo.Record) (string, error) {
-	if strings.Contains(t.settings["cleanup.policy"], "compact") {
+	switch policy, isKnown := t.settings["cleanup.policy"]; {
+	case !isKnown:
+		return "the topic may be compacted: reading its settings has failed, and needs DescribeConfigs", nil
+	case strings.Contains(policy, "compact"):
 		return "the topic is compacted, so the record would replace any newer value of its key", nil
 	}
 	if original.Attrs.IsTransactional() {

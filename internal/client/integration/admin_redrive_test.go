@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/must"
@@ -337,6 +338,10 @@ func TestRedriveNeedsForceForACompactedTopic(t *testing.T) {
 		must.OK(q.T, err)
 		q.produce(&kgo.Record{Topic: "jobs", Key: []byte("k"), Value: []byte("old")}, newLetter(0, ""))
 		q.wantRedrive(allLetters, "0 0 1", "newer value")
+		q.broker.Inject(moldautest.Fault{Error: "TOPIC_AUTHORIZATION_FAILED", Match: func(r kmsg.Request) bool {
+			return r.(*kmsg.DescribeConfigsRequest).Resources[0].ResourceName == "jobs"
+		}}, "DescribeConfigs")
+		q.wantRedrive(allLetters, "0 0 1", "DescribeConfigs")
 		q.wantRedrive(forcedLetters, "1 0 0")
 	})
 }
