@@ -23,7 +23,11 @@ func (c *Core) AllocateProducerIDs(now time.Time, req *kmsg.AllocateProducerIDsR
 		return Result{Err: err}
 	}
 	if step, ok := restoreStepOf(req); ok {
-		return c.restore(req, step)
+		result := c.restore(req, step)
+		if result.Err != nil { // The response has no field for the message.
+			c.log.Warn("Rejected a step of the restore", "broker", req.BrokerID, "error", result.Err)
+		}
+		return result
 	}
 	if change, ok := extension.GetJSON[metadata.MirrorChange](&req.UnknownTags, extension.MirrorTag, math.MaxInt); ok {
 		return c.changeMirror(now, req, &change)

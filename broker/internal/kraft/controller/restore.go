@@ -44,6 +44,8 @@ func (c *Core) restore(req *kmsg.AllocateProducerIDsRequest, step []byte) Result
 		return Result{Response: resp}
 	case next.Stage != current.Stage+1 || next.Stage > metadata.RestoreComplete:
 		return reject(kerr.InvalidRequest, "Stage %d of a restore cannot follow stage %d.", next.Stage, current.Stage)
+	case len(c.image.UnfencedBrokers()) == 0:
+		return reject(kerr.BrokerNotAvailable, "All brokers are fenced. The restore continues when one is back.")
 	case next.Stage == metadata.RestoreStarted:
 		if topic := c.image.TopicThatPreventsRestore(c.options.Config.Broker.AuditTopic); topic != nil {
 			return reject(kerr.InvalidRequest, "A restore needs a new cluster, but the topic %s exists.", topic.Name)

@@ -61,6 +61,22 @@ func TestRestorePlacesTopicsOnTheNewBrokersOnce(t *testing.T) {
 	}
 }
 
+// INVALID_REQUEST would end the restore, and stop the broker that runs it.
+func TestRestoreWaitsWhileAllBrokersAreFenced(t *testing.T) {
+	b := newHarness(t)
+	b.start(1)
+	b.restoreStep(encodeStep(metadata.RestoreStarted))
+	step := encodeStep(metadata.RestoreHasTopics, restoredTopic()...)
+	b.heartbeat(1, func(r *kmsg.BrokerHeartbeatRequest) { r.WantFence = true })
+	if r := b.restoreStep(step); !errors.Is(r.Err, kerr.BrokerNotAvailable) {
+		t.Fatalf("got the error %v, want BROKER_NOT_AVAILABLE", r.Err)
+	}
+	b.heartbeat(1, func(*kmsg.BrokerHeartbeatRequest) {})
+	if r := b.restoreStep(step); r.Err != nil || b.image.Topic("orders") == nil {
+		t.Fatalf("the retry has not restored the topic: %v", r.Err)
+	}
+}
+
 func TestRestoreKeepsExistingCredentialsAndEnds(t *testing.T) {
 	b := newHarness(t)
 	b.start(1)
