@@ -57,6 +57,8 @@ func TestQueuePageAppliesTheMasksAndACLsOfTheQueue(t *testing.T) {
 
 	want("POST share/redrive?arg=g", 422, "select dead letters")
 	want("POST acls/allow?arg=ANONYMOUS&arg=read&topic=jobs", 200)
+	want("POST share/redrive?arg=g&all=true", 200, `"refused":1`, "needs DescribeConfigs")
+	want("POST acls/allow?arg=ANONYMOUS&arg=describe-configs&topic=jobs", 200)
 	want("POST share/redrive?arg=g&all=true", 403, "lacks a permission", "jobs-0@0")
 	want("POST acls/allow?arg=ANONYMOUS&arg=write&topic=jobs", 200)
 	want("POST share/redrive?arg=g&all=true", 200, `"redriven":1`, "!problem")
