@@ -90,7 +90,9 @@ func journalFacts(env *cmdline.Env, r *restorepoint.Report) (facts [][2]string) 
 		return nil
 	}
 	if len(j.Recovered) > 0 {
-		facts = append(facts, [2]string{"After the point", strings.Join(j.Recovered, ", ")})
+		facts = append(facts, [2]string{"After the point", strings.Join(j.Recovered, ", ")},
+			[2]string{"Repeats", env.Warn("groups read these records again") +
+				"; a redrive can repeat those that were redriven after the point"})
 	}
 	if len(j.LastWrites) > 0 {
 		facts = append(facts, [2]string{"Journal ends", strings.Join(j.LastWrites, ", ") + "; later records are lost"})

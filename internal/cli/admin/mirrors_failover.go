@@ -81,7 +81,7 @@ names examples, and its JSON form lists all partitions and transactions.`,
 			return s.writeMirrorReport(report, "A failover would make "+reportSize(report)+" writable.", nil)
 		}
 		title := stopTitle("Failed over", report)
-		return s.writeMirrorReport(report, title, definitionLines(report))
+		return s.writeMirrorReport(report, title, failoverAdvice(report))
 	})
 }
 
@@ -141,6 +141,18 @@ func indented(lines []string) (result []string) {
 		result = append(result, "  "+line)
 	}
 	return result
+}
+
+// failoverAdvice returns the steps that are left to the user after a failover.
+func failoverAdvice(report *admin.MirrorReport) []string {
+	lines := definitionLines(report)
+	for _, o := range newlyStopped(report) {
+		if topic, isLog := strings.CutSuffix(o.Topic, admin.RedriveLogSuffix); isLog {
+			lines = append(lines, "The last redrives from "+topic+" may have been copied only in part. Check their "+
+				"records in the queue, because the next redrive can repeat or skip them.")
+		}
+	}
+	return lines
 }
 
 // definitionLines tells how to start the connectors and queries that the mirror has copied, if there are any.
