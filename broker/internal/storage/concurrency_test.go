@@ -663,3 +663,21 @@ func (m *Manager) PreviousBrokerEpoch() kafka.BrokerEpoch {
 	}
 	return epoch
 }
+
+// A metadata change can request a sync while Close waits for the flush workers.
+func TestSyncCanBeRequestedWhileWaitingForTheWorkers(t *testing.T) {
+	m := mustOpen(t, testOptions(memfs.New(), topicConfig(1<<20), "/data"))
+	defer mustClose(t, m)
+	l := mustCreate(t, m, testPartition)
+	mustAppend(t, l, newBatch(1, 10, 1))
+	var wg sync.WaitGroup
+	for _, step := range []func(){l.dir.flusher.wait, func() { l.requestSync(1) }} {
+		wg.Go(func() {
+			for range 2000 {
+				step()
+				runtime.Gosched()
+			}
+		})
+	}
+	wg.Wait()
+}

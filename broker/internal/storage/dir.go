@@ -137,6 +137,7 @@ func newLogDir(e *env, path string) *logDir {
 		wake:         make(chan struct{}, 1),
 	}
 	d.flusher.dir = d
+	d.flusher.idle.L = &d.flusher.mu
 	return d
 }
 

@@ -241,10 +241,32 @@ func (l *Log) handleSyncError(err error) error {
 // flusher runs the workers that sync the logs of one log directory.
 type flusher struct {
 	dir *logDir
-	wg  sync.WaitGroup
 
-	mu        sync.Mutex // mu guards scheduler.
+	mu        sync.Mutex // mu guards the fields below.
 	scheduler flushScheduler[*Log]
+	// running counts the goroutines, and idle is signaled when none is left. A sync.WaitGroup could panic, because a
+	// metadata change can start a worker while Manager.Close waits.
+	running int
+	idle    sync.Cond
+}
+
+// start runs fn on a new goroutine, for which wait blocks.
+func (f *flusher) start(fn func()) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.startLocked(fn)
+}
+
+func (f *flusher) startLocked(fn func()) {
+	f.running++
+	go func() {
+		fn()
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		if f.running--; f.running == 0 {
+			f.idle.Broadcast()
+		}
+	}()
 }
 
 // enqueue adds a log to the sync queue and starts a worker goroutine if one is needed. Call it only when the log's
@@ -253,7 +275,7 @@ func (f *flusher) enqueue(l *Log, priority syncPriority) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.scheduler.enqueue(&l.commit.node, priority) {
-		f.wg.Go(f.work)
+		f.startLocked(f.work)
 	}
 }
 
@@ -262,7 +284,7 @@ func (f *flusher) promote(l *Log) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.scheduler.promote(&l.commit.node) {
-		f.wg.Go(f.work)
+		f.startLocked(f.work)
 	}
 }
 
@@ -330,4 +352,10 @@ func (f *flusher) observe(took time.Duration) {
 }
 
 // wait blocks until all requested syncs have completed and all workers have exited.
-func (f *flusher) wait() { f.wg.Wait() }
+func (f *flusher) wait() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for f.running > 0 {
+		f.idle.Wait()
+	}
+}

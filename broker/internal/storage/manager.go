@@ -223,7 +223,7 @@ func (m *Manager) onDirFailure(d *logDir, err error) {
 	}
 	// Run the logs' OnChange callbacks on another goroutine, because the code that detected the disk failure may
 	// hold locks that they need.
-	d.flusher.wg.Go(func() {
+	d.flusher.start(func() {
 		for _, l := range m.logsIn(d) {
 			l.notifyChange()
 		}
