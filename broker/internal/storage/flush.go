@@ -263,7 +263,8 @@ func (f *flusher) startLocked(fn func()) {
 		fn()
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		if f.running--; f.running == 0 {
+		f.running--
+		if f.running == 0 {
 			f.idle.Broadcast()
 		}
 	}()
