@@ -101,6 +101,8 @@ type Conn struct {
 	// timer is the connection's only timer. It resumes reading after a throttle, or closes the connection after a
 	// delay.
 	timer *time.Timer
+	// lingerStart is the start of phaseLingering, as the time since the start of the server.
+	lingerStart time.Duration
 	// stillSending is true if the client has sent more data while the server is waiting to close the connection.
 	stillSending bool
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"moldau.dev/moldau/internal/base/admission"
@@ -24,6 +25,9 @@ type link interface {
 	send(p *Part, more bool) error
 	// closeWrite shuts down the sending side, so that the client reads the end of the stream.
 	closeWrite() error
+	// isDelivering reports whether the kernel holds sent data that the client's host has not acknowledged. It may be
+	// called only after closeWrite. It returns false if the transport cannot tell.
+	isDelivering() bool
 	close()
 	// interrupt aborts any read or write that is blocked on the client.
 	interrupt()
@@ -142,6 +146,18 @@ func (b *blockingLink) closeWrite() error {
 		return half.CloseWrite()
 	}
 	return errors.ErrUnsupported
+}
+
+func (b *blockingLink) isDelivering() (delivering bool) {
+	conn, ok := b.Conn.(syscall.Conn)
+	if !ok {
+		return false
+	}
+	raw, err := conn.SyscallConn()
+	if err == nil {
+		err = raw.Control(func(fd uintptr) { delivering = hasUnacknowledgedData(int(fd)) })
+	}
+	return err == nil && delivering
 }
 
 func (b *blockingLink) close() {

@@ -468,6 +468,34 @@ func TestShutdownDeliversResponsesDespiteUnreadRequests(t *testing.T) {
 	})
 }
 
+// The client's next request can arrive, or be noticed, long after the server has written the last response.
+func TestDrainedConnectionStaysOpenUntilItsResponsesAreDelivered(t *testing.T) {
+	eachTransportConcurrently(t, func(t *testing.T, w transport) {
+		body := strings.Repeat("x", 128<<10)
+		counters := newCounters()
+		_, address := w.start(t, Options{
+			Observer: counters,
+			Limits:   Limits{SendBufferBytes: 1 << 20},
+			Handler: handlerFunc(func(_ context.Context, r *Request) {
+				r.Conn.Drain()
+				respondWith(r, body)
+			}),
+		})
+		slow, prompt := w.dial(t, address), w.dial(t, address)
+		slow.shrinkReadBuffer()
+		slow.send(1, "")
+		counters.await(&counters.done, 1)
+		// The second connection lingers later. When the server closes it, lingerProbe has passed for both.
+		prompt.send(1, "")
+		prompt.expect(1, body)
+		counters.await(&counters.closed, 1)
+
+		slow.send(2, "")
+		slow.expect(1, body)
+		slow.expectClosed()
+	})
+}
+
 // Consumers always have a long poll open, which must not delay the shutdown.
 func TestShutdownEndsLongPolls(t *testing.T) {
 	eachInMemoryLink(t, func(t *testing.T, l *memListener) {

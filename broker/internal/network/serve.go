@@ -114,12 +114,12 @@ func (c *Conn) step() bool {
 		c.teardown()
 		return false
 	case phaseLingering:
-		return c.discard()
+		return c.linger()
 	}
 	r, err := c.readRequest()
 	switch {
 	case err == errWouldBlock: //nolint:errorlint // Links never wrap this error.
-		return c.flush() || c.linger()
+		return c.flush() || c.beginLinger()
 	case err != nil:
 		c.flush()
 		c.handleReadError(err)
@@ -295,57 +295,6 @@ func (c *Conn) Drain() {
 	}
 	c.mu.Unlock()
 	c.wake()
-}
-
-const (
-	// lingerProbe is how long the server waits for more data from a client before it closes the connection, after all
-	// responses have been written.
-	lingerProbe = 25 * time.Millisecond
-	// lingerMax limits how long the server delays closing a connection while the client keeps sending.
-	lingerMax = 500 * time.Millisecond
-)
-
-// linger begins the graceful close of a connection whose responses have all been written, and reports whether it did
-// so. It shuts down only the sending side, so that the client reads its last responses and EOF, and then disconnects.
-// Closing a socket that has unread data would instead reset the connection, and the kernel would drop the undelivered
-// responses.
-func (c *Conn) linger() bool {
-	c.mu.Lock()
-	drained := c.phase.Load() == phaseDraining && c.inFlight == 0
-	if drained {
-		c.phase.Store(phaseLingering)
-	}
-	c.mu.Unlock()
-	if !drained {
-		return false
-	}
-	if c.link.closeWrite() != nil {
-		c.close(ClosedShutdown)
-		return true
-	}
-	c.stillSending = c.partial.frame != nil || len(c.in.buffered()) > 0
-	wait := lingerProbe
-	if c.stillSending {
-		wait = lingerMax
-	}
-	c.setTimer(wait, func() { c.close(ClosedShutdown) })
-	return true
-}
-
-// discard reads and drops the data that a client sends while the server is waiting to close the connection. It returns
-// false if no data is available.
-func (c *Conn) discard() bool {
-	_, err := c.link.read(c.in.bytes[:])
-	switch {
-	case err == errWouldBlock: //nolint:errorlint // Links never wrap this error.
-		return false
-	case err != nil:
-		c.close(ClosedShutdown)
-	case !c.stillSending:
-		c.stillSending = true
-		c.setTimer(lingerMax, func() { c.close(ClosedShutdown) })
-	}
-	return true
 }
 
 // close starts closing the connection. Calls after the first have no effect.

@@ -22,8 +22,7 @@ const (
 	// handlerExitTimeout is how long Shutdown waits for handlers to return after all
 	// connections are closed.
 	handlerExitTimeout = 5 * time.Second
-	// stalledGrace is how long Shutdown waits for a client that does not read
-	// its response.
+	// stalledGrace is how long a graceful close waits for a client that does not read its response.
 	stalledGrace = 3 * time.Second
 )
 

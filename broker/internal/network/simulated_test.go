@@ -132,6 +132,8 @@ func (s *simulatedLink) send(p *Part, _ bool) error {
 	return nil
 }
 
+func (s *simulatedLink) isDelivering() bool { return false }
+
 func (s *simulatedLink) closeWrite() error { return net.ErrClosed } // A net.Pipe cannot be half-closed.
 
 func (s *simulatedLink) close() {

@@ -171,6 +171,8 @@ func (s *socket) closeWrite() error {
 	return os.NewSyscallError("shutdown", unix.Shutdown(s.fd, unix.SHUT_WR))
 }
 
+func (s *socket) isDelivering() bool { return hasUnacknowledgedData(s.fd) }
+
 func (s *socket) close() {
 	s.poller.unregister(s)
 	_ = unix.Close(s.fd) // There is no way to handle a close error.
