@@ -36,6 +36,14 @@ const (
 	statusTimeout = 5 * time.Second
 )
 
+// GroupCoordinator is the part of group.Service that saves and restores the offsets of groups.
+type GroupCoordinator interface {
+	PartitionOf(id string) kafka.TopicPartition
+	SaveCommits(ctx context.Context) ([]group.Saved, error)
+	SaveShareOffsets(ctx context.Context) ([]group.Saved, error)
+	Restore(ctx context.Context, saved group.Saved) error
+}
+
 // Options configures a Service. All fields are required.
 type Options struct {
 	NodeID       kafka.NodeID
@@ -43,7 +51,7 @@ type Options struct {
 	Tier         *tiering.Manager
 	Catalog      *restorepoint.Catalog
 	Replicas     *replica.Manager
-	Groups       *group.Service
+	Groups       GroupCoordinator
 	Transactions *txn.Service
 	Metadata     *loader.Loader
 	Controller   channel.Controller

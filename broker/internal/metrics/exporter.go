@@ -83,7 +83,7 @@ type Sources struct {
 	Cleaner  *cleaner.Cleaner
 	Scrubber *scrub.Scrubber
 	Backups  *backup.Service
-	Mirrors  *mirror.Service
+	Mirrors  Mirrors
 	Tables   *tables.Manager
 	Delays   *delay.Service
 	Diskless *diskless.Service
@@ -92,7 +92,7 @@ type Sources struct {
 	Replicas   *replica.Manager
 	// Tier is nil without an object store. If it is set, Replicas may still be nil.
 	Tier   *tiering.Manager
-	Groups *group.Service
+	Groups Groups
 	// Brokers queries partition leaders to compute consumer lag. It must be set if Groups is set.
 	Brokers   *peer.Client
 	Sessions  *fetchsession.Cache
@@ -104,6 +104,18 @@ type Sources struct {
 
 	Transactions *txn.Service
 	Shares       *share.Service
+}
+
+// Groups is the part of group.Service that the metrics read.
+type Groups interface {
+	Snapshot(ctx context.Context) (group.Snapshot, error)
+	Commits(ctx context.Context, ids []string) ([]group.Commit, error)
+	Rebalances(t group.Type) int64
+}
+
+// Mirrors is the part of mirror.Service that the metrics read.
+type Mirrors interface {
+	Stats() []mirror.Stats
 }
 
 // Exporter writes the metrics of a node. It is safe for concurrent use.

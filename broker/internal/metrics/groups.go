@@ -104,7 +104,7 @@ func (x *Exporter) writeGroups(ctx context.Context, e *exposition, s *Sources) (
 	return omitted, omittedPartitions
 }
 
-func writeGroupCounts(e *exposition, s *group.Snapshot, service *group.Service) {
+func writeGroupCounts(e *exposition, s *group.Snapshot, service Groups) {
 	type key struct {
 		group.Type
 		state string

@@ -33,13 +33,20 @@ import (
 	"moldau.dev/moldau/internal/security/sasl"
 )
 
+// GroupCoordinator is the part of group.Service that stores the offsets of mirrored groups.
+type GroupCoordinator interface {
+	PartitionOf(id string) kafka.TopicPartition
+	ImportMirrored(ctx context.Context, saved group.Saved) error
+	LimitMirrored(ctx context.Context, ends []group.SavedOffset) error
+}
+
 // Options configures a Service.
 type Options struct {
 	NodeID      kafka.NodeID
 	ClusterID   string
 	Config      *config.Static
 	Replicas    *replica.Manager
-	Groups      *group.Service
+	Groups      GroupCoordinator
 	Metadata    *loader.Loader
 	Controller  channel.Controller
 	BrokerEpoch func() kafka.BrokerEpoch

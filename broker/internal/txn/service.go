@@ -15,7 +15,6 @@ import (
 
 	"moldau.dev/moldau/broker/internal/base/histogram"
 	"moldau.dev/moldau/broker/internal/coordinator"
-	"moldau.dev/moldau/broker/internal/group"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/replica"
@@ -25,11 +24,16 @@ import (
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
+// GroupCoordinator is the part of group.Service that commits or aborts the offsets of a transaction.
+type GroupCoordinator interface {
+	EndTransaction(partition int32, m coordinator.Marker, done func(error))
+}
+
 // Options configures a Service. All fields are required.
 type Options struct {
 	NodeID   kafka.NodeID
 	Replicas *replica.Manager
-	Groups   *group.Service
+	Groups   GroupCoordinator
 	// Brokers configures the connections to other brokers.
 	Brokers peer.Options
 	// NextProducerID allocates an unused producer ID.

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"iter"
 	"math"
 	"slices"
 
@@ -150,7 +149,9 @@ type Batch struct {
 // Batches iterates over the batches of a result without an error, for callers that cannot afford a kgo.Record for each
 // record. The first batch may begin before the cursor. The incomplete batch at the end of a response is left out. The
 // iteration ends with an error at a damaged batch.
-func (r Result) Batches() iter.Seq2[Batch, error] {
+//
+// The result is not an iter.Seq2, because every importer would then compile wrappers for all methods of Batch.
+func (r Result) Batches() func(yield func(Batch, error) bool) {
 	return func(yield func(Batch, error) bool) {
 		aborts := newAborts(r.Data.AbortedTransactions)
 		for rest := r.Data.RecordBatches; len(rest) >= record.PeekLen; {

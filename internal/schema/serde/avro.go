@@ -22,7 +22,7 @@ import (
 // example, 30 record types that each contain the next type twice turn zero bytes of input into a billion values.
 type avroCodec struct {
 	root    *schema.AvroType
-	library func() (*avro.Schema, error)
+	library func() (avroEncoder, error)
 	// hasChoice is true if the schema contains a union with more than one non-null branch.
 	hasChoice bool
 	// hasFloat is true if the schema contains the type float or double.
@@ -33,11 +33,17 @@ type avroCodec struct {
 	maxDecimalSize float64
 }
 
+// avroEncoder is the part of avro.Schema that converts JSON to the binary encoding.
+type avroEncoder interface {
+	DecodeJSON(document []byte, value any, options ...avro.Opt) error
+	AppendEncode(dst []byte, value any, options ...avro.Opt) ([]byte, error)
+}
+
 // newAvroCodec returns the codec for an Avro schema, and adds the aliases of the schema's fields to aliases.
 func newAvroCodec(parsed *schema.Schema, aliases aliases) *avroCodec {
 	c := &avroCodec{root: parsed.AvroType()}
 	c.maxDefaultsSize = c.analyze(c.root, aliases, map[*schema.AvroType]float64{})
-	c.library = sync.OnceValues(func() (*avro.Schema, error) {
+	c.library = sync.OnceValues(func() (avroEncoder, error) {
 		text := parsed.Resolved()
 		if library, err := avro.Parse(text, avro.WithLaxNames(nil)); err == nil {
 			return library, nil

@@ -32,8 +32,6 @@ type Options struct {
 	// FS replaces the operating system's file system in tests.
 	FS     vfs.FS
 	Logger *slog.Logger
-	// adjust, if not nil, changes the configuration of Pebble.
-	adjust func(*pebble.Options)
 }
 
 // These divisors split Options.Memory. The memtables are part of the block cache's share. They are small, because their
@@ -82,7 +80,7 @@ type catalogEntry struct {
 
 // DB is the state directory of one process. It is safe for concurrent use.
 type DB struct {
-	pebble    *pebble.DB
+	engine    engine
 	guard     *stallGuard
 	options   Options
 	processID string
@@ -94,9 +92,14 @@ type DB struct {
 
 // Open opens or creates the database in a directory, and locks it against other processes.
 func Open(dir string, options Options) (*DB, error) {
+	return openAdjusted(dir, options, func(*pebble.Options) {})
+}
+
+// openAdjusted is like Open, but lets adjust change the configuration of Pebble.
+func openAdjusted(dir string, options Options, adjust func(*pebble.Options)) (*DB, error) {
 	guard := newStallGuard()
 	config := &pebble.Options{
-		EventListener:      guard.listener(options.Logger),
+		EventListener:      newStallListener(guard, options.Logger),
 		FS:                 options.FS,
 		Logger:             pebbleLogger{options.Logger},
 		DisableWAL:         true,
@@ -110,14 +113,12 @@ func Open(dir string, options Options) (*DB, error) {
 		MaxManifestFileSize: 128 << 10,
 	}
 	config.Levels[0].FilterPolicy = bloom.FilterPolicy(10)
-	if options.adjust != nil {
-		options.adjust(config)
-	}
+	adjust(config)
 	p, err := pebble.Open(dir, config)
 	if err != nil {
 		return nil, err
 	}
-	db := &DB{pebble: p, guard: guard, options: options, catalog: map[ID]*catalogEntry{}}
+	db := &DB{engine: pebbleEngine{p}, guard: guard, options: options, catalog: map[ID]*catalogEntry{}}
 	if err := errors.Join(db.loadProcessID(), db.loadCatalog()); err != nil {
 		return nil, errors.Join(err, p.Close())
 	}
@@ -125,7 +126,7 @@ func Open(dir string, options Options) (*DB, error) {
 }
 
 func (db *DB) loadProcessID() error {
-	value, closer, err := db.pebble.Get(processKey)
+	value, closer, err := db.engine.Get(processKey)
 	if err == nil {
 		db.processID = string(value)
 		return closer.Close()
@@ -134,14 +135,14 @@ func (db *DB) loadProcessID() error {
 		return err
 	}
 	db.processID = uuid.NewString()
-	if err := db.pebble.Set(processKey, []byte(db.processID), pebble.NoSync); err != nil {
+	if err := db.engine.Set(processKey, []byte(db.processID), pebble.NoSync); err != nil {
 		return err
 	}
-	return db.pebble.Flush()
+	return db.engine.Flush()
 }
 
 func (db *DB) loadCatalog() error {
-	it, err := db.pebble.NewIter(&pebble.IterOptions{LowerBound: catalogPrefix, UpperBound: catalogEndKey})
+	it, err := db.engine.newIterator(catalogPrefix, catalogEndKey)
 	if err != nil {
 		return err
 	}
@@ -212,7 +213,7 @@ func (db *DB) removeClosed(matches func(*catalogEntry) bool) error {
 	if len(unused) == 0 {
 		return nil
 	}
-	isInDoubt, err := db.write(func(batch *pebble.Batch) (err error) {
+	isInDoubt, err := db.write(func(batch writeBatch) (err error) {
 		for _, entry := range unused {
 			err = errors.Join(err, entry.deleteData(batch), batch.Delete(entry.catalogKey(), nil))
 		}
@@ -229,8 +230,8 @@ func (db *DB) removeClosed(matches func(*catalogEntry) bool) error {
 }
 
 // write commits one batch with the writes of fill. isInDoubt indicates that it may take effect in spite of an error.
-func (db *DB) write(fill func(*pebble.Batch) error) (isInDoubt bool, _ error) {
-	batch := db.pebble.NewBatch()
+func (db *DB) write(fill func(writeBatch) error) (isInDoubt bool, _ error) {
+	batch := db.engine.newBatch()
 	if err := cmp.Or(db.guard.err(), fill(batch)); err != nil {
 		return false, errors.Join(err, batch.Close())
 	}
@@ -247,7 +248,7 @@ func (db *DB) Flush() error {
 func (db *DB) startFlush() (<-chan struct{}, error) {
 	started := make(chan (<-chan struct{}), 1)
 	if err := db.guard.run(func() error {
-		flushed, err := db.pebble.AsyncFlush()
+		flushed, err := db.engine.AsyncFlush()
 		started <- flushed
 		return err
 	}); err != nil {
@@ -257,7 +258,7 @@ func (db *DB) startFlush() (<-chan struct{}, error) {
 }
 
 // DiskUsage returns the size of the database's files in bytes.
-func (db *DB) DiskUsage() uint64 { return db.pebble.Metrics().DiskSpaceUsage() }
+func (db *DB) DiskUsage() uint64 { return db.engine.diskUsage() }
 
 // flushTimeout limits the wait for the last flush, because Pebble retries a flush to a full disk forever.
 const flushTimeout = 30 * time.Second
@@ -276,7 +277,7 @@ func (db *DB) Close() error {
 			err = errors.New("the last changes could not be written to disk; they will be restored from the changelogs")
 		}
 	}
-	return errors.Join(err, db.pebble.Close())
+	return errors.Join(err, db.engine.Close())
 }
 
 // invalidate sets a checkpoint that belongs to no changelog, so that the next user of the store clears it.
@@ -286,7 +287,7 @@ func (e *catalogEntry) prefix() []byte { return binary.BigEndian.AppendUint32(ni
 
 func (e *catalogEntry) catalogKey() []byte { return slices.Concat(catalogPrefix, e.prefix()) }
 
-func (e *catalogEntry) deleteData(batch *pebble.Batch) error {
+func (e *catalogEntry) deleteData(batch writeBatch) error {
 	return batch.DeleteRange(e.prefix(), binary.BigEndian.AppendUint32(nil, e.number+1), nil)
 }
 

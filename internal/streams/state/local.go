@@ -66,18 +66,18 @@ func (l *localDB) reopenLocked() error {
 	if err := cmp.Or(l.fs.MkdirAll(l.dir, 0o755), l.checkSpace()); err != nil {
 		return err
 	}
-	options := Options{Memory: localMemory, Logger: l.logger, adjust: l.adjust}
+	options := Options{Memory: localMemory, Logger: l.logger}
 	var err error
 	if l.db != nil {
 		l.db, err = nil, errors.Join(errDamaged, l.db.Close())
-	} else if l.db, err = Open(l.dir, options); err == nil {
+	} else if l.db, err = openAdjusted(l.dir, options, l.adjust); err == nil {
 		return nil
 	}
 	l.logger.Warn("Deleting a damaged state database, which will be rebuilt", "dir", l.dir, "error", err,
 		"hint", "check the disk")
 	if err = l.fs.RemoveAll(l.dir); err == nil {
 		l.isDamaged.Store(false)
-		l.db, err = Open(l.dir, options)
+		l.db, err = openAdjusted(l.dir, options, l.adjust)
 	}
 	return err
 }
@@ -127,7 +127,7 @@ type localStore struct {
 	owner *localDB
 	// lookup is reused until the next commit. Unlike pebble.DB.Get, it uses the Bloom filters of the last level, which
 	// makes the search for a new key several times faster.
-	lookup *pebble.Iterator
+	lookup iterator
 }
 
 func (s *localStore) Get(key []byte) []byte {
@@ -136,7 +136,7 @@ func (s *localStore) Get(key []byte) []byte {
 	}
 	r := &s.committed
 	if s.lookup == nil {
-		it, err := r.db.NewIter(&pebble.IterOptions{UseL6Filters: true})
+		it, err := s.buffer.db.engine.newLookup()
 		if err != nil {
 			r.fail(err)
 			return nil

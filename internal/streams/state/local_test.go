@@ -57,7 +57,7 @@ func TestLocalDatabaseIsReplacedWhenAReadFindsDamage(t *testing.T) {
 	for range 5000 {
 		s.Set([]byte(rand.Text()), nil)
 	}
-	must.OK(t, errors.Join(s.Commit(), l.db.pebble.Flush()))
+	must.OK(t, errors.Join(s.Commit(), l.db.engine.Flush()))
 	files := must.Get(filepath.Glob(filepath.Join(l.dir, "*.sst")))
 	file := must.Get(os.OpenFile(files[len(files)-1], os.O_WRONLY, 0))
 	must.Get(file.WriteAt([]byte("damage"), 50_000))
@@ -108,7 +108,7 @@ func TestLocalDatabaseSurvivesAFullDisk(t *testing.T) {
 	}
 	s := must.Get(l.Open("s"))
 	fs.fullFor.Store(1)
-	must.OK(t, errors.Join(s.Commit(), l.db.pebble.Flush()))
+	must.OK(t, errors.Join(s.Commit(), l.db.engine.Flush()))
 	s.Close()
 	must.OK(t, l.Close())
 }

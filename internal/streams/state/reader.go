@@ -12,7 +12,7 @@ import (
 // Reader reads the committed entries of a store. It implements task.Scanner. One Reader must be used by one goroutine,
 // but any number of Readers can be used while the store changes.
 type Reader struct {
-	db     pebble.Reader
+	db     view
 	prefix []byte
 	// err points to the first error of this Reader, or of the Buffer that it belongs to.
 	err *error
@@ -61,7 +61,7 @@ func (r *Reader) scan(start, end []byte) iter.Seq2[[]byte, []byte] {
 		if slices.Compare(start, end) >= 0 {
 			return
 		}
-		it, err := r.db.NewIter(&pebble.IterOptions{LowerBound: start, UpperBound: end})
+		it, err := r.db.newIterator(start, end)
 		if err != nil {
 			r.fail(err)
 			return

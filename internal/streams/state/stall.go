@@ -36,8 +36,8 @@ func newStallGuard() *stallGuard { return &stallGuard{failure: newStallFailure()
 
 func newStallFailure() *stallFailure { return &stallFailure{happened: make(chan struct{})} }
 
-// listener returns the callbacks through which the guard observes a database.
-func (g *stallGuard) listener(logger *slog.Logger) *pebble.EventListener {
+// newStallListener returns the callbacks through which the guard observes a database.
+func newStallListener(g *stallGuard, logger *slog.Logger) *pebble.EventListener {
 	setStalled := func(isStalled bool) {
 		g.mu.Lock()
 		defer g.mu.Unlock()

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/RaduBerinde/btreemap"
-	"github.com/cockroachdb/pebble/v2"
 )
 
 // Buffer holds the uncommitted changes and the cached entries of the stores that one goroutine uses. Neither a Buffer
@@ -58,13 +57,13 @@ func (b *Buffer) Open(id ID) *Store {
 		return nil
 	}
 	s := &Store{buffer: b, entry: entry, changes: map[string]*change{}}
-	s.committed = Reader{db: b.db.pebble, prefix: entry.prefix(), err: &b.err}
+	s.committed = Reader{db: b.db.engine, prefix: entry.prefix(), err: &b.err}
 	return s
 }
 
 // NewReader returns a Reader of a store that any Buffer has open. Its errors count as errors of b.
 func (b *Buffer) NewReader(s *Store) *Reader {
-	return &Reader{db: b.db.pebble, prefix: s.committed.prefix, err: &b.err}
+	return &Reader{db: b.db.engine, prefix: s.committed.prefix, err: &b.err}
 }
 
 // Store is one partition of a state store. It implements task.Bytes. Reads see its uncommitted changes.
@@ -94,7 +93,7 @@ func (s *Store) NewReader() *Reader {
 
 // NewSnapshot is like NewReader, but the Reader sees no later commit. The caller must call release soon.
 func (s *Store) NewSnapshot() (r *Reader, release func()) {
-	snapshot := s.buffer.db.pebble.NewSnapshot()
+	snapshot := s.buffer.db.engine.newSnapshot()
 	r = &Reader{db: snapshot, prefix: s.committed.prefix, err: new(error)}
 	return r, func() { r.fail(snapshot.Close()) }
 }
@@ -210,7 +209,7 @@ func (s *Store) Commit(checkpoint Checkpoint) error {
 		changes = append(changes, c)
 	}
 	slices.SortFunc(changes, func(a, b *change) int { return strings.Compare(a.key, b.key) })
-	err := s.write(checkpoint, func(batch *pebble.Batch) error {
+	err := s.write(checkpoint, func(batch writeBatch) error {
 		key := s.entry.prefix()
 		for _, c := range changes {
 			key = append(key[:prefixSize], c.key...)
@@ -244,12 +243,12 @@ func (s *Store) Clear(checkpoint Checkpoint) error {
 }
 
 // write commits one batch with the writes of fill and the checkpoint.
-func (s *Store) write(checkpoint Checkpoint, fill func(*pebble.Batch) error) error {
+func (s *Store) write(checkpoint Checkpoint, fill func(writeBatch) error) error {
 	b := s.buffer
 	if b.err != nil {
 		return b.err
 	}
-	isInDoubt, err := b.db.write(func(batch *pebble.Batch) error {
+	isInDoubt, err := b.db.write(func(batch writeBatch) error {
 		entry, err := json.Marshal(catalogEntry{ID: s.entry.ID, Checkpoint: checkpoint})
 		return errors.Join(err, batch.Set(s.entry.catalogKey(), entry, nil), fill(batch))
 	})

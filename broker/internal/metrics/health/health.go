@@ -55,10 +55,16 @@ type Components struct {
 	Logs      *storage.Manager
 }
 
+// StateGauge is the part of metrics.Exporter that publishes the state of the broker.
+type StateGauge interface {
+	State() metrics.BrokerState
+	SetState(metrics.BrokerState)
+}
+
 // Monitor tracks the state of a node while it starts, runs and stops. It is safe for concurrent use.
 type Monitor struct {
 	failure func() error
-	metrics *metrics.Exporter
+	metrics StateGauge
 	loading *storage.LoadProgress
 
 	// phase describes the current step of the startup or the shutdown.
@@ -73,7 +79,7 @@ type Monitor struct {
 // NewMonitor returns the health monitor of a starting node. The function failure must return the node's fatal error, or
 // nil. The monitor publishes the broker state through the metrics exporter, and reads the progress of log recovery from
 // the argument loading.
-func NewMonitor(failure func() error, exporter *metrics.Exporter, loading *storage.LoadProgress) *Monitor {
+func NewMonitor(failure func() error, exporter StateGauge, loading *storage.LoadProgress) *Monitor {
 	return &Monitor{failure: failure, metrics: exporter, loading: loading}
 }
 
