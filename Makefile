@@ -1,8 +1,13 @@
-# People and CI use the same targets. Run `make` without arguments to list them.
+# People and CI use the same targets. `make` lists the everyday targets, whose comments start with ###, and
+# `make help-all` lists the others too. This file must work with GNU Make 3.81, which macOS ships.
 GO        ?= go
+# All targets compile with the same settings. The user's own flags come last, so they take precedence.
+export GO
+export CGO_ENABLED := 0
+export GOFLAGS     := $(shell sh tools/goflags.sh) $(shell $(GO) env GOFLAGS)
 LINT      := bin/golangci-lint
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
-COMMIT    := $(if $(wildcard .git),$(shell git describe --always --dirty --abbrev=12 --exclude '*'))
+COMMIT    := $(if $(wildcard .git),$(shell git describe --always --dirty --abbrev=12 --exclude '*' 2>/dev/null))
 LINKFLAGS := -s -w -X moldau.dev/moldau/internal/base/version.linkedCommit=$(COMMIT)
 # All build tags that hide tests. Keep .golangci.yml in step.
 TAGS      := e2e,planted,synctests
@@ -22,14 +27,13 @@ ALL_SERVERS := $(DATABASES) $(patsubst %,$(CONNECT_SERVERS)/%/complete,mysql mon
 # Tests must not use the contexts of the user who runs them.
 export MOLDAU_CONTEXT_DIR := $(CURDIR)/bin/contexts
 unexport MOLDAU_CONTEXT
-# The following commands leave go vet to `make lint`, because it would check all dependencies again.
 # Tests of the binary have the build tag e2e and receive the binary through a flag, so their results are never cached.
-E2E       := $(GO) test -vet off -tags e2e
-SYNCTEST  := $(GO) test -vet off -tags synctests
-RACETEST  := CGO_ENABLED=1 $(GO) test -vet off -race
+E2E       := $(GO) test -tags e2e
+SYNCTEST  := $(GO) test -tags synctests
+RACETEST  := CGO_ENABLED=1 $(GO) test -race
 BINARY    := -binary $(CURDIR)/bin/moldau
 # $(call tagged,TAG,DIRS) expands to the arguments of go test that select only the tests that need the build tag. The
-# other tests in those directories already run in `go test ./...`.
+# other tests in those directories already run in `make test`.
 tagged     = $(2) -run '^($(shell grep -l '^//go:build $(1)' $(2:%=%/*_test.go) | \
   xargs sed -n 's/^func \(Test[A-Za-z0-9]*\).*/\1/p' | paste -sd '|' -))$$'
 
@@ -37,45 +41,37 @@ tagged     = $(2) -run '^($(shell grep -l '^//go:build $(1)' $(2:%=%/*_test.go) 
   console-bench screenshots man cross fuzz exchange mixed compat scripts ecosystem schemas bench crash cluster \
   cluster-secured sasl hostile sql-faults overload soak bench-micro clients client-examples docs docs-serve docs-test \
   dist dist-test vulncheck lint-workflows clean kubernetes helm-test upgrade-test store-test lake-test sql-conformance \
-  quick ci-downloads database-test connect-test connect-java-test streams-test sql-test platform platform-long \
-  platform-soak analysts-test arm64-test kafka-tests kafka-tests-quick kafka-tests-diskless
+  ci-downloads database-test connect-test connect-java-test streams-test sql-test platform platform-long \
+  platform-soak analysts-test arm64-test kafka-tests kafka-tests-quick kafka-tests-diskless run check budgets help-all
 
-help: ## list the targets
-	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  %-16s %s\n", $$1, $$2}'
+# $(call list,MARK) prints the targets whose comments start with MARK.
+list = grep -hE '^[a-z0-9-]+:.*$(1) ' $(MAKEFILE_LIST) | awk -F ':.*$(1) ' '{printf "  %-20s %s\n", $$1, $$2}'
 
-build: ## build the static binary bin/moldau
-	@echo build bin/moldau
-	@CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LINKFLAGS)' -o bin/moldau ./cmd/moldau
+help:
+	@$(call list,###)
 
-test: ## run go vet and the quick tier of tests (needs only Go)
-	$(GO) vet -tags $(TAGS) ./...
-	$(GO) test ./...
+run: build ### build Moldau and start a node; ARGS holds further arguments of 'moldau start'
+	@ln -sf bin/moldau moldau
+	@exec ./moldau start $(ARGS)
 
-# The directories whose tests `make quick-NAME` runs. The tests of whole nodes and clusters are in `go test ./broker`.
-QUICK_storage  := broker/internal/storage broker/internal/logdirs broker/internal/scrub broker/offline
-QUICK_replica  := broker/internal/replica
-QUICK_kraft    := broker/internal/kraft broker/internal/metadata
-QUICK_groups   := $(addprefix broker/internal/,coordinator group share txn)
-QUICK_network  := $(addprefix broker/internal/,api network peer quota)
-QUICK_security := broker/internal/security internal/security
-QUICK_tiering  := broker/internal/tiering broker/internal/backup internal/objstore
-QUICK_kafka    := internal/kafka
-QUICK_client   := internal/client internal/manifest internal/flow
-QUICK_cli      := internal/cli
-QUICK_schema   := internal/schema internal/service/registry
-QUICK_http     := internal/service/console internal/service/rest
-QUICK_connect  := connect internal/connect
-QUICK_streams  := streams internal/streams
-QUICK_sql      := internal/sql internal/service/sql
-QUICK_lake     := internal/lake internal/service/iceberg
-SUBSYSTEMS      = $(sort $(patsubst QUICK_%,%,$(filter QUICK_%,$(.VARIABLES))))
+build: ### build the static binary bin/moldau
+	@echo Building bin/moldau
+	@sh tools/build.sh ./cmd/moldau -ldflags '$(LINKFLAGS)' -o bin/moldau
 
-quick: ## list the subsystems; quick-sql, for example, runs the quick tier of one (needs only Go)
-	@printf 'make quick-%s\n' $(SUBSYSTEMS)
+test: $(if $(PACKAGES),,build) ### test every package, or those in PACKAGES
+	@$(if $(PACKAGES),,echo 'Testing every package. The first run takes about 7 minutes on two cores.')
+	$(GO) test $(or $(PACKAGES),./...)
 
-quick-%:
-	$(if $(QUICK_$*),,$(error '$*' is not a subsystem. Choose one of: $(SUBSYSTEMS)))
-	$(GO) test -vet off $(QUICK_$*:%=./%/...)
+# test/affected explains how the packages are selected.
+check: $(LINT) ### test and lint the packages that your change affects; BASE is the commit to compare with
+	@packages=$$($(GO) run ./test/affected test $(BASE)) && \
+	  if [ -z "$$packages" ]; then echo 'Nothing has changed. To check the last commit, add BASE=HEAD~1.'; \
+	  else echo Testing $$(echo $$packages | wc -w) packages; $(GO) test $$packages; fi
+	@packages=$$($(GO) run ./test/affected lint $(BASE)) && \
+	  if [ -n "$$packages" ]; then echo Linting $$(echo $$packages | wc -w) packages; $(LINT) run $$packages; fi
+
+budgets: build ### print the budgets of speed, size and build time beside their values (Linux)
+	@$(GO) run ./test/budgets $(MEASURE)
 
 # The flags equal those of the quick tier, so Go reuses the results of packages that never read MOLDAU_TESTS.
 test-full: ## run the full tier, which adds slow tests and more seeds (needs only Go)
@@ -104,7 +100,7 @@ DISKLESS_BASELINE := b4e0711f
 bin/moldau-$(RELEASED) bin/moldau-$(SCALE_BASELINE) bin/moldau-$(DISKLESS_BASELINE):
 	rm -rf $@.src && mkdir -p $@.src
 	git archive -o $@.src/source.tar $(@:bin/moldau-%=%)
-	cd $@.src && tar -xf source.tar && CGO_ENABLED=0 $(GO) build -trimpath -buildvcs=false -o $(CURDIR)/$@ ./cmd/moldau
+	cd $@.src && tar -xf source.tar && $(GO) build -buildvcs=false -o $(CURDIR)/$@ ./cmd/moldau
 	rm -rf $@.src
 
 upgrade-test: build $(PREVIOUS) ## roll a loaded cluster from the last release to this code and back (needs Go and Git)
@@ -119,14 +115,14 @@ nightly: ## run every target that .ci/run leaves out, or those in TARGETS; a ski
 	.ci/nightly $$TARGETS
 
 sim: ## simulate clusters under faults; CORES, NODES, MIRRORS, DISKLESS and DELAYS are ranges of seeds, as first:end, and STREAMS_SEEDS is a count
-	cd broker/internal/sim/cores && $(GO) test -vet off -timeout 0 -run TestSeeds -seeds $(or $(CORES),0:3000)
+	cd broker/internal/sim/cores && $(GO) test -timeout 0 -run TestSeeds -seeds $(or $(CORES),0:3000)
 	cd broker/internal/sim/nodes && $(SYNCTEST) -timeout $(if $(NODES)$(MIRRORS)$(DISKLESS)$(DELAYS),0,10m) -seeds $(or $(NODES),0:6) \
 		-mirror-seeds $(or $(MIRRORS),0:3) -diskless-seeds $(or $(DISKLESS),0:3) -delay-seeds $(or $(DELAYS),0:6)
 	$(SYNCTEST) $(call tagged,synctests,./internal/client/integration ./internal/connect/worker)
 	$(SYNCTEST) -timeout 0 $(call tagged,synctests,./internal/streams/instance) -seeds $(or $(STREAMS_SEEDS),6)
 
 sim-large: ## simulate 1,000 brokers through the loss of a rack and a full outage; LARGE is a range of seeds
-	cd broker/internal/sim/cores && MOLDAU_TESTS=full $(GO) test -vet off -timeout 0 -v -run TestLargeCluster \
+	cd broker/internal/sim/cores && MOLDAU_TESTS=full $(GO) test -timeout 0 -v -run TestLargeCluster \
 		-large-brokers 1000 -large-seeds $(or $(LARGE),0:10)
 
 sim-planted: ## plant bugs one at a time, and check that the simulations catch them
@@ -135,16 +131,16 @@ sim-planted: ## plant bugs one at a time, and check that the simulations catch t
 $(LINT): tools/go.mod
 	cd tools && $(GO) build -o ../$(LINT) github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 
-lint: $(LINT) ## run the linters
+lint: $(LINT) ### run the linters
 	$(LINT) run ./...
 	$(LINT) run --build-tags $(TAGS) $(SIMULATED)
 	cd tools && ../$(LINT) run ./...
 
-fmt: $(LINT) ## format the code
+fmt: $(LINT) ### format the code
 	$(LINT) fmt ./...
 	cd tools && ../$(LINT) fmt ./...
 
-generate: ## regenerate the protocol schemas and the reference pages in docs/
+generate: ### regenerate the protocol schemas and the reference pages in docs/
 	$(GO) generate ./...
 
 # The variables turn off a notice about MkDocs 2, which is not used, and keep __pycache__ out of the source tree.
@@ -201,11 +197,11 @@ man: ## write manual pages and shell completions to bin/share
 FORMATS ?= archive deb rpm $(if $(shell command -v apt-get),image)
 
 dist: ## write the release files for PLATFORMS to dist/; FORMATS selects from archive, deb, rpm and image
-	cd tools && $(GO) build -trimpath -o ../bin/dist ./dist
+	cd tools && $(GO) build -o ../bin/dist ./dist
 	bin/dist -platforms '$(PLATFORMS)' -formats '$(FORMATS)' -- -ldflags '$(LINKFLAGS)'
 
 dist-test: ## install the packages under systemd, and run the image and compose.yaml (root on Debian; see CONTRIBUTING.md)
-	cd tools && $(GO) test -trimpath ./dist
+	cd tools && $(GO) test ./dist
 	$(MAKE) dist PLATFORMS=linux/$$($(GO) env GOARCH)
 	$(E2E) -timeout 20m ./test/e2e/dist -dist $(CURDIR)/dist
 
@@ -225,15 +221,15 @@ lint-workflows: bin/actionlint ## check the GitHub workflows
 cross: ## compile for every platform in PLATFORMS
 	@for p in $(PLATFORMS); do \
 	  echo "build $$p"; \
-	  CGO_ENABLED=0 GOOS=$${p%/*} GOARCH=$${p#*/} $(GO) build -trimpath -o /dev/null ./cmd/moldau || exit 1; done
-	CGO_ENABLED=0 GOOS=darwin GOARCH=arm64 $(GO) vet -trimpath -tags $(TAGS) ./...
+	  GOOS=$${p%/*} GOARCH=$${p#*/} $(GO) build -o /dev/null ./cmd/moldau || exit 1; done
+	GOOS=darwin GOARCH=arm64 $(GO) vet -tags $(TAGS) ./...
 
 # These guides cover storage, replication, TLS, groups, transactions, schemas, Iceberg, and the child processes of
 # Connect and SQL.
 ARM64_PAGES ?= operations_production|guides_(cli|groups|queues|transactions|schemas|tables|connectors|sql)
 
 arm64-test: ## run the commands of several guides with the arm64 binary (needs Linux 6.7, QEMU, iproute2, curl, jq, psql)
-	CGO_ENABLED=0 GOARCH=arm64 $(GO) build -trimpath -ldflags '$(LINKFLAGS)' -o bin/arm64/moldau ./cmd/moldau
+	GOARCH=arm64 $(GO) build -ldflags '$(LINKFLAGS)' -o bin/arm64/moldau ./cmd/moldau
 	$(E2E) -timeout 30m -parallel 2 -v ./test/e2e/docs -run 'TestPages/docs_($(ARM64_PAGES))$$' \
 	  -binary $(CURDIR)/bin/arm64/moldau
 
@@ -258,7 +254,7 @@ mixed: build $(NEEDJARS) ## run mixed clusters and migrate them in both directio
 
 compat: build $(NEEDJARS) ## compare responses with Apache Kafka's; writes docs/internals/kafka-comparison.md (needs Java 17 and Maven)
 	$(WITHJARS) $(E2E) -timeout 20m ./test/interop/compat $(BINARY) -answers $(CURDIR)/docs/internals/kafka-comparison.md
-	$(WITHJARS) $(GO) test -vet off -count 1 -timeout 20m ./test/interop/acls -run ApacheKafka
+	$(WITHJARS) $(GO) test -count 1 -timeout 20m ./test/interop/acls -run ApacheKafka
 
 scripts: build $(NEEDJARS) ## compare kafka-topics and the other scripts with the Java tools (needs Java 17 and Maven)
 	$(WITHJARS) $(E2E) -timeout 20m ./test/interop/scripts $(BINARY)
@@ -494,5 +490,8 @@ clients: build $(NEEDJARS) ## test real Kafka clients; writes docs/reference/cli
 client-examples: build ## run the programs in examples/clients (needs Java 17, Maven, Python 3 and Node)
 	KAFKA_LIBS= test/interop/clients/run examples
 
-clean: ## remove the build output
-	rm -rf bin dist
+clean: ### remove the build output
+	rm -rf bin dist moldau
+
+help-all: ### list all targets, including the slow tests and the benchmarks
+	@$(call list,##)

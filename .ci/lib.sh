@@ -1,15 +1,6 @@
 # Functions that .ci/run and .ci/nightly share. A fresh machine needs Go and micromamba. The scripts install everything
 # else, provided that they run as root on a system with apt-get.
 
-# share_compiled_packages makes all go commands use the same settings, so that the tests, the binary and the linters
-# share one compilation. The compiler writes no debug information, because no check reads it. The compiler and the
-# linker also collect garbage less often, which saves a fifth of their time. The tests run with the default GOGC.
-share_compiled_packages() {
-  need make make
-  GOFLAGS="$(go env GOFLAGS) -trimpath -gcflags=all=-dwarf=false '-toolexec=env GOGC=1000 GOMEMLIMIT=2GiB'"
-  export GOFLAGS CGO_ENABLED=0
-}
-
 # need COMMAND PACKAGE... installs the packages if the command is missing.
 need() {
   command -v "$1" >/dev/null || provide "$@"

@@ -66,21 +66,14 @@ var importRules = []importRule{
 	},
 }
 
-// isBelow reports whether a package is one of the directories, or is below one of them.
-func isBelow(name string, dirs []string) bool {
-	return slices.ContainsFunc(dirs, func(dir string) bool {
-		return dir == "" || name == dir || strings.HasPrefix(name, dir+"/")
-	})
-}
-
 func TestPackagesHaveNoForbiddenImports(t *testing.T) {
 	for name, p := range readPackages(t) {
 		for _, rule := range importRules {
-			if !isBelow(name, rule.in) || isBelow(name, rule.except) {
+			if !IsBelow(name, rule.in) || IsBelow(name, rule.except) {
 				continue
 			}
 			for imported, file := range p.imports {
-				if isBelow(imported, rule.forbidden) {
+				if IsBelow(imported, rule.forbidden) {
 					t.Errorf("%s must not import %s: %s", file, imported, rule.reason)
 				}
 			}
@@ -90,9 +83,7 @@ func TestPackagesHaveNoForbiddenImports(t *testing.T) {
 
 // Programs that embed a broker or use package streams compile everything that it imports, directly or not.
 func TestEmbeddedBrokerLinksNoCloudSDK(t *testing.T) {
-	sdks := []string{"github.com/minio", "github.com/Azure", "github.com/AzureAD", "github.com/aws", "cloud.google.com"}
-	sdks = append(sdks, "github.com/apache", "github.com/parquet-go")
-	checkNotLinked(t, sdks, "pass the client in nodehooks.Hooks instead", "broker", "moldautest", "streams")
+	checkNotLinked(t, HeavyLibraries, "pass the client in nodehooks.Hooks instead", "broker", "moldautest", "streams")
 }
 
 // The state store is large, and only the programs that process streams need it.
@@ -115,7 +106,7 @@ func TestConnectWorkerLinksOnlyTheChosenConnectors(t *testing.T) {
 	packages := readPackages(t)
 	var connectors []string
 	for imported := range packages["internal/connect/builtin"].imports {
-		if isBelow(imported, []string{"internal/connect/connectors"}) {
+		if IsBelow(imported, []string{"internal/connect/connectors"}) {
 			connectors = append(connectors, imported)
 		} else if packages["connectworker"].imports[imported] == "" && imported != "internal/connect/catalog" {
 			t.Errorf("connectworker lacks the built-in plug-ins of %s", imported)
@@ -146,7 +137,7 @@ func checkNotLinked(t *testing.T, forbidden []string, hint string, roots ...stri
 	var visit func(path []string)
 	visit = func(path []string) {
 		name := path[len(path)-1]
-		if isBelow(name, forbidden) {
+		if IsBelow(name, forbidden) {
 			t.Errorf("%s: %s", strings.Join(path, " imports "), hint)
 		}
 		if p := packages[name]; p != nil && !seen[name] {
@@ -166,9 +157,9 @@ func checkNotLinked(t *testing.T, forbidden []string, hint string, roots ...stri
 func subsystem(name string) string {
 	parts := strings.Split(name, "/")
 	depth := 1
-	if isBelow(name, []string{"broker/internal"}) {
+	if IsBelow(name, []string{"broker/internal"}) {
 		depth = 3
-	} else if isBelow(name, []string{"broker", "internal"}) {
+	} else if IsBelow(name, []string{"broker", "internal"}) {
 		depth = 2
 	}
 	return strings.Join(parts[:min(depth, len(parts))], "/")

@@ -20,7 +20,7 @@ var opaqueTypes = []string{
 // isPublic reports whether a package is part of the Go API. docs/reference/stability.md excludes broker/offline.
 func isPublic(dir string) bool {
 	excluded := []string{"broker/internal", "broker/offline", "cmd", "examples", "internal", "test"}
-	return !isBelow(dir, excluded)
+	return !IsBelow(dir, excluded)
 }
 
 // A program cannot name an internal type, and its documentation is not shown with that of the public package.
@@ -115,7 +115,7 @@ func (s *surface) visit(file *ast.File, node ast.Node, isExported bool) {
 			s.visitName(node.Name)
 		case *ast.SelectorExpr:
 			name := qualifiedName(file, node)
-			if isBelow(name, []string{"internal", "broker/internal"}) &&
+			if IsBelow(name, []string{"internal", "broker/internal"}) &&
 				(isExported || !slices.Contains(opaqueTypes, name)) {
 				s.t.Errorf("%s: the public API exposes %s; declare a public type", s.fset.Position(node.Pos()), name)
 			}

@@ -1,0 +1,30 @@
+#!/bin/sh
+# Usage: build.sh PACKAGE [FLAG...]
+#
+# Runs go build, and shows its progress if there is much to compile.
+set -eu
+GO=${GO:-go}
+package=$1
+shift
+
+stale=$("$GO" list -deps -f '{{if .Stale}}x{{end}}' "$package")
+total=$(($(echo "$stale" | wc -w)))
+[ "$total" -ge 100 ] || exec "$GO" build "$@" "$package"
+
+echo "Compiling $total packages. The first build takes about 4 minutes on two cores. Later builds take seconds."
+# The flag -v prints the import path of each package. All other lines are errors. A pipeline has the exit status of its
+# last command, so the status of go build is passed on as the last line.
+{ "$GO" build -v "$@" "$package" 2>&1 && echo 'status 0' || echo "status $?"; } | {
+  count=0
+  while IFS= read -r line; do
+    case $line in
+    'status '*) exit "${line#status }" ;;
+    *[[:space:]:]*) printf '%s\n' "$line" >&2 ;;
+    *)
+      count=$((count + 1))
+      [ $((count % 50)) != 0 ] || echo "  $count of $total packages"
+      ;;
+    esac
+  done
+  exit 1
+}
