@@ -18,7 +18,7 @@ import (
 	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/service"
-	"moldau.dev/moldau/internal/service/servicetest"
+	"moldau.dev/moldau/internal/service/conntest"
 )
 
 func newServer(t *testing.T, connections int) *service.Server {
@@ -37,9 +37,9 @@ func (serviceFunc) Close() {}
 func newHostHandler(t *testing.T, handler http.HandlerFunc) http.Handler {
 	host := service.NewHost(service.Options{
 		Config: config.HTTP{MaxRequestBytes: 1 << 20}, MaxRequests: 2,
-		Services: service.Services{servicetest.Stub(service.Console, func(*service.Host) (service.Handler, error) {
+		Services: service.Services{{Name: service.Console, Open: func(*service.Host) (service.Handler, error) {
 			return serviceFunc{handler}, nil
-		})},
+		}}},
 		Cluster: service.Cluster{UserOpts: func(context.Context, string, netip.Addr) []kgo.Opt { return nil }},
 	})
 	t.Cleanup(host.Close)
@@ -63,14 +63,14 @@ func get(path string) string { return "GET " + path + " HTTP/1.1\r\nHost: x\r\n\
 
 func TestStalledUploadsDoNotBlockRequestsFromSameAddress(t *testing.T) {
 	t.Parallel()
-	port := servicetest.Listen(t, newServer(t, 4), newHostHandler(t, waitOrRespond), "10.0.0.1")
-	stream := servicetest.Send(t, port, get("/stream"))
-	servicetest.Status(stream)
+	port := conntest.Listen(t, newServer(t, 4), newHostHandler(t, waitOrRespond), "10.0.0.1")
+	stream := conntest.Send(t, port, get("/stream"))
+	conntest.Status(stream)
 	for _, path := range []string{"/", "/session"} {
 		for range 8 {
-			stalled := servicetest.Send(t, port, "POST "+path+" HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n"+
+			stalled := conntest.Send(t, port, "POST "+path+" HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n"+
 				"Expect: 100-continue\r\n\r\n")
-			if status := servicetest.Status(stalled); status != http.StatusContinue {
+			if status := conntest.Status(stalled); status != http.StatusContinue {
 				t.Fatalf("POST %s: got status %d, want 100", path, status)
 			}
 		}
@@ -78,7 +78,7 @@ func TestStalledUploadsDoNotBlockRequestsFromSameAddress(t *testing.T) {
 	// The limit is two concurrent streaming responses, and one is already open. One more stream is accepted, and the
 	// next is rejected.
 	for _, want := range []int{http.StatusOK, http.StatusTooManyRequests} {
-		if status := servicetest.Status(servicetest.Send(t, port, get("/stream"))); status != want {
+		if status := conntest.Status(conntest.Send(t, port, get("/stream"))); status != want {
 			t.Errorf("got status %d, want %d", status, want)
 		}
 	}
@@ -87,14 +87,15 @@ func TestStalledUploadsDoNotBlockRequestsFromSameAddress(t *testing.T) {
 func TestRequestLimitCancelsOldestRequestOfBusiestClient(t *testing.T) {
 	t.Parallel()
 	s, handler := newServer(t, 8), newHostHandler(t, waitOrRespond)
-	greedy := servicetest.Listen(t, s, handler, "10.0.0.1")
-	other := servicetest.Listen(t, s, handler, "10.0.0.2")
-	oldest, err := servicetest.Client.Get("http://" + greedy + "/stream")
+	greedy := conntest.Listen(t, s, handler, "10.0.0.1")
+	other := conntest.Listen(t, s, handler, "10.0.0.2")
+	client := &http.Client{Transport: &http.Transport{}}
+	oldest, err := client.Get("http://" + greedy + "/stream")
 	if err != nil {
 		t.Fatal(err)
 	}
-	servicetest.Status(servicetest.Send(t, greedy, get("/stream")))
-	if status := servicetest.Status(servicetest.Send(t, other, get("/"))); status != http.StatusOK {
+	conntest.Status(conntest.Send(t, greedy, get("/stream")))
+	if status := conntest.Status(conntest.Send(t, other, get("/"))); status != http.StatusOK {
 		t.Fatalf("another client: got status %d, want 200", status)
 	}
 	if body, _ := io.ReadAll(oldest.Body); !strings.Contains(string(body), "limit for requests and stopped") {
@@ -105,22 +106,22 @@ func TestRequestLimitCancelsOldestRequestOfBusiestClient(t *testing.T) {
 func TestStalledLargeBodiesAreEvicted(t *testing.T) {
 	t.Parallel()
 	s, handler := newServer(t, 8), newHostHandler(t, waitOrRespond)
-	greedy := servicetest.Listen(t, s, handler, "10.0.0.1")
-	other := servicetest.Listen(t, s, handler, "10.0.0.2")
+	greedy := conntest.Listen(t, s, handler, "10.0.0.1")
+	other := conntest.Listen(t, s, handler, "10.0.0.2")
 	post := func(size, sent int) string {
 		return fmt.Sprintf("POST / HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n", size) +
 			strings.Repeat(" ", sent)
 	}
 	stopped := make(chan int, 4)
 	for range 4 {
-		conn := servicetest.Send(t, greedy, post(1<<20, 70_000))
-		go func() { stopped <- servicetest.Status(conn) }()
+		conn := conntest.Send(t, greedy, post(1<<20, 70_000))
+		go func() { stopped <- conntest.Status(conn) }()
 	}
 	for len(stopped) == 0 {
 		// Repeat the large request until it evicts a stalled upload. The first attempts may arrive before the stalled
 		// uploads have taken all memory.
-		conn := servicetest.Send(t, other, post(300_000, 300_000))
-		if status := servicetest.Status(conn); status != http.StatusOK {
+		conn := conntest.Send(t, other, post(300_000, 300_000))
+		if status := conntest.Status(conn); status != http.StatusOK {
 			t.Fatalf("another client: got status %d, want 200", status)
 		}
 		conn.Close()
@@ -150,17 +151,17 @@ func TestRequestTimeoutDoesNotApplyToStreamingResponses(t *testing.T) {
 func TestTotalMemoryOfIncompleteRequestHeadersIsLimited(t *testing.T) {
 	t.Parallel()
 	s := newServer(t, 100)
-	port := servicetest.Listen(t, s, http.NotFoundHandler(), "10.0.0.1")
+	port := conntest.Listen(t, s, http.NotFoundHandler(), "10.0.0.1")
 	closed := make(chan int, 14)
 	for range cap(closed) { // Each of these request headers counts as 5.3 MB against the server's memory limit.
-		conn := servicetest.Send(t, port, "GET / HTTP/1.1\r\nHost: x\r\n"+strings.Repeat("a:\n", 50_000))
-		go func() { closed <- servicetest.Status(conn) }()
+		conn := conntest.Send(t, port, "GET / HTTP/1.1\r\nHost: x\r\n"+strings.Repeat("a:\n", 50_000))
+		go func() { closed <- conntest.Status(conn) }()
 	}
 	<-closed
 	if s.Stats.Counts()[fair.Error{Resource: "large headers", Revoked: true}] == 0 {
 		t.Errorf("got counts %v, want a revoked large header", s.Stats.Counts())
 	}
-	if status := servicetest.Status(servicetest.Send(t, port, get("/?"+strings.Repeat("x", 200_000)))); status != 404 {
+	if status := conntest.Status(conntest.Send(t, port, get("/?"+strings.Repeat("x", 200_000)))); status != 404 {
 		t.Errorf("request with a long cursor: got status %d, want 404", status)
 	}
 }
@@ -170,74 +171,15 @@ func TestTotalMemoryOfUnreadResponsesIsLimited(t *testing.T) {
 	s := newServer(t, 100)
 	large := make([]byte, 100<<20)
 	ended := make(chan struct{}, 3)
-	port := servicetest.Listen(t, s, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	port := conntest.Listen(t, s, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Write(large)
 		ended <- struct{}{}
 	}), "10.0.0.1")
 	for range cap(ended) {
-		servicetest.Send(t, port, get("/"))
+		conntest.Send(t, port, get("/"))
 	}
 	<-ended
 	if s.Stats.Counts()[fair.Error{Resource: "large responses", Revoked: true}] != 1 {
 		t.Errorf("got counts %v, want one revoked large response", s.Stats.Counts())
-	}
-}
-
-func TestOneClientCannotStarveOthersOnMonitoringEndpoints(t *testing.T) {
-	t.Parallel()
-	node := servicetest.Start(t, service.Services{}, 1, "moldau.http.pprof=true")[0]
-	servicetest.Attack(t, node.Handler(), "/metrics", []string{
-		"GET /", "GET /healthz", "GET /readyz", "GET /metrics", "GET /debug/pprof/", "GET /debug/pprof/symbol",
-	})
-}
-
-func TestMetricsAndHealthEndpointsAcceptAnyHostHeader(t *testing.T) {
-	t.Parallel()
-	handler := servicetest.Start(t, service.Services{}, 1)[0].Handler()
-	for agent, host := range map[string]string{
-		"Prometheus/3.5.0": "kafka-0.kafka.prod.svc.cluster.local", "kube-probe/1.33": "10.1.2.3",
-		"curl/8.5.0": "kafka", "Mozilla/5.0": "localhost",
-	} {
-		for _, path := range []string{"/metrics", "/healthz"} {
-			w := httptest.NewRecorder()
-			r := httptest.NewRequest(http.MethodGet, "http://"+host+":9080"+path, nil)
-			r.Header.Set("User-Agent", agent)
-			handler.ServeHTTP(w, r)
-			if w.Code != http.StatusOK {
-				t.Errorf("%s requested by %s at %s: got %s, want status 200", path, agent, host, w.Body)
-			}
-		}
-	}
-}
-
-// stalledWriter simulates a client that stops reading until the test ends.
-type stalledWriter struct {
-	http.ResponseWriter
-	stalled chan<- struct{}
-	end     <-chan struct{}
-}
-
-func (w stalledWriter) Write([]byte) (int, error) {
-	select {
-	case w.stalled <- struct{}{}:
-		<-w.end
-	case <-w.end:
-	}
-	return 0, io.ErrClosedPipe
-}
-
-func TestSlowMetricsScrapeDoesNotBlockOtherScrapes(t *testing.T) {
-	t.Parallel()
-	handler := servicetest.Start(t, service.Services{}, 1)[0].Handler()
-	stalled := make(chan struct{})
-	scrape := func(w http.ResponseWriter) {
-		handler.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
-	}
-	go scrape(stalledWriter{httptest.NewRecorder(), stalled, t.Context().Done()})
-	<-stalled
-	w := httptest.NewRecorder()
-	scrape(w)
-	if w.Code != http.StatusOK {
-		t.Error(w.Body)
 	}
 }

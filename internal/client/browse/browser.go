@@ -17,9 +17,10 @@ import (
 const MaxReaders = 256
 
 const (
-	// normalSize limits the size in bytes of a fetch response and of a decompressed batch. largeSize is a higher limit
-	// for oversized batches, which only one reader at a time may use.
-	normalSize, largeSize = 4 << 20, 256 << 20
+	// NormalSize limits the size in bytes of a fetch response and of a decompressed batch.
+	NormalSize = 4 << 20
+	// largeSize is a higher limit for oversized batches, which only one reader at a time may use.
+	largeSize = 256 << 20
 	// leaseTimeout limits how long a request waits for its turn to fetch an oversized batch or to compare two topics.
 	leaseTimeout        = 15 * time.Second
 	admissionsPerSecond = 200
@@ -41,6 +42,9 @@ type Browser struct {
 	// Background, if not nil, paces the scans, except for those with Query.IsForeground. Set it before the
 	// first use.
 	Background *admission.Controller
+	// MaxComparedKeys is the maximum number of record keys that Compare holds in memory at a time. Zero means 800,000.
+	// Set it before the first use.
+	MaxComparedKeys int
 
 	quota, admissionRate *rate.Limiter
 	// admissionQueue orders waiting reads so that all clients get a fair share of admissionRate, the rate limit for new
@@ -144,7 +148,7 @@ type Conn struct {
 
 // Connect returns a Conn that creates its clients with the given function. The caller must close the Conn.
 func (b *Browser) Connect(connect func(...kgo.Opt) (*kgo.Client, error)) (*Conn, error) {
-	client, err := connect(kgo.BrokerMaxReadBytes(normalSize), kgo.FetchMaxBytes(fetchSize))
+	client, err := connect(kgo.BrokerMaxReadBytes(NormalSize), kgo.FetchMaxBytes(fetchSize))
 	if err != nil {
 		return nil, err
 	}

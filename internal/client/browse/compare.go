@@ -71,20 +71,16 @@ type Location struct {
 	Offset    int64 `json:"offset"`
 }
 
-// maxKeys is the maximum number of record keys that a topic comparison holds in memory at a time. They take about 100
-// MB.
-const maxKeys = 800_000
+// defaultMaxComparedKeys is the default of Browser.MaxComparedKeys. That many keys take about 100 MB.
+const defaultMaxComparedKeys = 800_000
 
 // Compare compares the configuration of two topics and the latest committed value of each record key. A key whose
 // latest record is a tombstone counts as absent. The result lists up to limit differences. To bound memory, Compare
-// reads the topics in several passes, each of which covers 400,000 to 800,000 keys. At most two comparisons run at a
-// time.
+// reads the topics in several passes, each of which covers up to MaxComparedKeys keys of the left side's Browser. At
+// most two comparisons run at a time.
 func Compare(ctx context.Context, left, right Side, limit int) (*Comparison, error) {
-	return compare(ctx, [2]Side{left, right}, limit, maxKeys)
-}
-
-func compare(ctx context.Context, sides [2]Side, limit, maxKeys int) (*Comparison, error) {
-	lease, err := acquireLease(ctx, sides[0].Conn.browser.comparisons)
+	sides := [2]Side{left, right}
+	lease, err := acquireLease(ctx, left.Conn.browser.comparisons)
 	if err != nil {
 		return nil, err
 	}
@@ -95,7 +91,7 @@ func compare(ctx context.Context, sides [2]Side, limit, maxKeys int) (*Compariso
 	}
 	t := keyTable{
 		last:    math.MaxUint64,
-		maxKeys: maxKeys,
+		maxKeys: cmp.Or(left.Conn.browser.MaxComparedKeys, defaultMaxComparedKeys),
 		seeds:   [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()},
 	}
 	for {

@@ -75,7 +75,7 @@ type Reader struct {
 	fetchers sync.WaitGroup
 	// notBefore is the earliest time at which the bytes-per-second quota allows the next fetch.
 	notBefore time.Time
-	// Only one reader at a time may fetch batches larger than normalSize. largeLease is the lease that grants this
+	// Only one reader at a time may fetch batches larger than NormalSize. largeLease is the lease that grants this
 	// right, or nil if this reader does not hold it. wantsLarge is the set of brokers from which this reader needs such
 	// a batch.
 	largeLease *fair.Lease

@@ -54,7 +54,7 @@ func (s *scan) scanPartition(p *partition, got fetch.Result) error {
 }
 
 func (s *scan) shouldContinue(p *partition) bool {
-	return !s.done && s.queueBudget > 0 && p.next < p.end && s.size < 8*normalSize
+	return !s.done && s.queueBudget > 0 && p.next < p.end && s.size < 8*NormalSize
 }
 
 func (s *scan) scanBatch(p *partition, batch fetch.Batch) error {

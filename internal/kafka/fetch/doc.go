@@ -14,7 +14,7 @@
 // the reader reaches them cause a [DeletedError], and a deleted or recreated topic causes [ErrNoTopic] or
 // [ErrRecreated]. The caller decides whether to start over.
 //
-// The conformance test needs a cluster, so it is in internal/client.
+// The conformance test needs a cluster, so it is in internal/integration.
 //
 // In Apache Kafka: Fetcher, CompletedFetch and KafkaBasedLog.
 package fetch

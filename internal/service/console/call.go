@@ -35,7 +35,7 @@ type call struct {
 }
 
 // checkParams rejects query parameters that the operation does not list, and too many arguments.
-func (op *operation) checkParams(query url.Values) error {
+func (op *Operation) checkParams(query url.Values) error {
 	if len(query["arg"]) > maxArgs {
 		return service.Errorf(http.StatusBadRequest, "The console takes up to %d arguments: send fewer at once",
 			maxArgs)
@@ -54,7 +54,7 @@ func (op *operation) checkParams(query url.Values) error {
 }
 
 // checkArgs returns an error if the operation is given too few or too many arguments.
-func (op *operation) checkArgs(name string, args []string) error {
+func (op *Operation) checkArgs(name string, args []string) error {
 	switch n := len(args); {
 	case n < op.minArgs:
 		return invalidf("%s needs at least %s, and got %d", name, human.Count(op.minArgs, "argument"), n)

@@ -38,7 +38,7 @@ type console struct {
 	host           *service.Host
 	labels         Labels
 	assets         map[string]asset
-	operations     map[string]operation
+	operations     map[string]Operation
 	operationSlots *fair.Pool
 	views          *snapshotCache[view]
 	diagnoses      *snapshotCache[diagnosis]
@@ -52,7 +52,7 @@ func open(h *service.Host, labels Labels) (service.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &console{host: h, labels: labels, assets: assets, operations: operations()}
+	c := &console{host: h, labels: labels, assets: assets, operations: Operations()}
 	c.operationSlots = fair.NewPool(fair.Limit{Name: "console commands", Size: maxOperations, Revocable: true})
 	c.views = newSnapshotCache("console snapshots", minRefreshInterval, maxSnapshotAge, readView)
 	c.diagnoses = newSnapshotCache("console diagnoses", minDiagnosisInterval, maxDiagnosisAge, c.readDiagnosis)

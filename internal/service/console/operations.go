@@ -21,14 +21,14 @@ const (
 	maxArgs = 16
 )
 
-// operation is an endpoint /api/v1/NOUN/VERB. It corresponds to the command `moldau NOUN VERB`, and its query
+// Operation is an endpoint /api/v1/NOUN/VERB. It corresponds to the command `moldau NOUN VERB`, and its query
 // parameters have the names of that command's flags, so that a page can show the equivalent command.
-type operation struct {
+type Operation struct {
 	// handle converts the parameters into a request of package admin and runs it. It returns both a result and an
 	// error after a partial failure.
 	handle func(context.Context, *call) (any, error)
-	// mutates indicates that the operation changes the cluster, unless it is a dry run.
-	mutates bool
+	// Mutates indicates that the operation changes the cluster, unless it is a dry run.
+	Mutates bool
 	// minArgs and maxArgs limit the number of arg parameters.
 	minArgs, maxArgs int
 	// params lists the other accepted query parameters. An entry of the form name=value accepts only that value.
@@ -56,14 +56,14 @@ const (
 	severalResources kmsg.ACLResourceType = -1
 )
 
-// operations returns all operations of the console, keyed by "NOUN VERB".
-func operations() map[string]operation {
+// Operations returns all operations of the console, keyed by "NOUN VERB".
+func Operations() map[string]Operation {
 	aclParams := func(more ...string) []string {
 		return append(more,
 			"topic", "group", "cluster", "transactional-id", "delegation-token", "user", "mirror", "host")
 	}
 	quotaParams := []string{"user", "client-id", "ip"}
-	return map[string]operation{
+	return map[string]Operation{
 		"cluster log-dirs": {
 			handle: listLogDirs, params: []string{"broker"},
 			requiredACL: permission{kmsg.ACLOperationDescribe, cluster},
@@ -90,20 +90,20 @@ func operations() map[string]operation {
 			requiredACL: permission{kmsg.ACLOperationDescribe, topic},
 		},
 		"topics create": {
-			handle: createTopics, mutates: true, minArgs: 1, maxArgs: maxArgs,
+			handle: createTopics, Mutates: true, minArgs: 1, maxArgs: maxArgs,
 			params:      []string{"partitions", "replicas", "config"},
 			requiredACL: permission{kmsg.ACLOperationCreate, topic},
 		},
 		"topics add-partitions": {
-			handle: addPartitions, mutates: true, minArgs: 1, maxArgs: maxArgs, params: []string{"to"},
+			handle: addPartitions, Mutates: true, minArgs: 1, maxArgs: maxArgs, params: []string{"to"},
 			requiredACL: permission{kmsg.ACLOperationAlter, topic},
 		},
 		"topics delete-records": {
-			handle: deleteAllRecords, mutates: true, minArgs: 1, maxArgs: maxArgs, params: []string{"all"},
+			handle: deleteAllRecords, Mutates: true, minArgs: 1, maxArgs: maxArgs, params: []string{"all"},
 			requiredACL: permission{kmsg.ACLOperationDelete, topic},
 		},
 		"topics delete": {
-			handle: deleteTopics, mutates: true, minArgs: 1, maxArgs: maxArgs,
+			handle: deleteTopics, Mutates: true, minArgs: 1, maxArgs: maxArgs,
 			requiredACL: permission{kmsg.ACLOperationDelete, topic},
 		},
 		"configs describe": {
@@ -111,11 +111,11 @@ func operations() map[string]operation {
 			requiredACL: permission{kmsg.ACLOperationDescribeConfigs, configResource},
 		},
 		"configs set": {
-			handle: setConfigs, mutates: true, minArgs: 3, maxArgs: maxArgs,
+			handle: setConfigs, Mutates: true, minArgs: 3, maxArgs: maxArgs,
 			requiredACL: permission{kmsg.ACLOperationAlterConfigs, configResource},
 		},
 		"configs unset": {
-			handle: unsetConfigs, mutates: true, minArgs: 3, maxArgs: maxArgs,
+			handle: unsetConfigs, Mutates: true, minArgs: 3, maxArgs: maxArgs,
 			requiredACL: permission{kmsg.ACLOperationAlterConfigs, configResource},
 		},
 		"groups describe": {
@@ -127,7 +127,7 @@ func operations() map[string]operation {
 			requiredACL: permission{kmsg.ACLOperationDescribe, group},
 		},
 		"groups reset": {
-			handle: resetOffsets, mutates: true, minArgs: 1, maxArgs: 1,
+			handle: resetOffsets, Mutates: true, minArgs: 1, maxArgs: 1,
 			params: []string{
 				"dry-run=true", "topic",
 				"to-earliest", "to-latest", "to-time", "to-offset", "shift-by", "to-group", "from-file=-",
@@ -135,7 +135,7 @@ func operations() map[string]operation {
 			requiredACL: permission{kmsg.ACLOperationRead, group},
 		},
 		"groups delete": {
-			handle: deleteGroups, mutates: true, minArgs: 1, maxArgs: maxArgs,
+			handle: deleteGroups, Mutates: true, minArgs: 1, maxArgs: maxArgs,
 			requiredACL: permission{kmsg.ACLOperationDelete, group},
 		},
 		"share status": {
@@ -146,7 +146,7 @@ func operations() map[string]operation {
 			requiredACL: permission{kmsg.ACLOperationDescribeConfigs, group},
 		},
 		"share redrive": {
-			handle: redrive, mutates: true, minArgs: 1, maxArgs: 1, params: []string{"all=true", "reason", "id"},
+			handle: redrive, Mutates: true, minArgs: 1, maxArgs: 1, params: []string{"all=true", "reason", "id"},
 			requiredACL: permission{resource: severalResources},
 		},
 		"delayed list": {
@@ -154,7 +154,7 @@ func operations() map[string]operation {
 			requiredACL: permission{resource: severalResources},
 		},
 		"delayed cancel": {
-			handle: cancelDelayed, mutates: true, minArgs: 1, maxArgs: 1, params: []string{"key", "key-base64"},
+			handle: cancelDelayed, Mutates: true, minArgs: 1, maxArgs: 1, params: []string{"key", "key-base64"},
 			requiredACL: permission{resource: severalResources},
 		},
 		"streams list": {handle: listApplications},
@@ -175,7 +175,7 @@ func operations() map[string]operation {
 			requiredACL: permission{kmsg.ACLOperationRead, topic},
 		},
 		"transactions abort": {
-			handle: abortTransaction, mutates: true, maxArgs: 1, params: []string{"topic", "partition", "start-offset"},
+			handle: abortTransaction, Mutates: true, maxArgs: 1, params: []string{"topic", "partition", "start-offset"},
 			requiredACL: permission{kmsg.ACLOperationWrite, transaction},
 		},
 		"acls list": {
@@ -187,15 +187,15 @@ func operations() map[string]operation {
 			requiredACL: permission{kmsg.ACLOperationDescribe, cluster},
 		},
 		"acls allow": {
-			handle: createACLs(acl.Allow), mutates: true, minArgs: 2, maxArgs: 2, params: aclParams("prefixed"),
+			handle: createACLs(acl.Allow), Mutates: true, minArgs: 2, maxArgs: 2, params: aclParams("prefixed"),
 			requiredACL: permission{kmsg.ACLOperationAlter, cluster},
 		},
 		"acls deny": {
-			handle: createACLs(acl.Deny), mutates: true, minArgs: 2, maxArgs: 2, params: aclParams("prefixed"),
+			handle: createACLs(acl.Deny), Mutates: true, minArgs: 2, maxArgs: 2, params: aclParams("prefixed"),
 			requiredACL: permission{kmsg.ACLOperationAlter, cluster},
 		},
 		"acls remove": {
-			handle: deleteACLs, mutates: true, maxArgs: 2, params: aclParams("prefixed", "deny"),
+			handle: deleteACLs, Mutates: true, maxArgs: 2, params: aclParams("prefixed", "deny"),
 			requiredACL: permission{kmsg.ACLOperationAlter, cluster},
 		},
 		"users list": {
@@ -203,11 +203,11 @@ func operations() map[string]operation {
 			requiredACL: permission{kmsg.ACLOperationDescribe, cluster},
 		},
 		"users set": {
-			handle: setPassword, mutates: true, minArgs: 1, maxArgs: 1,
+			handle: setPassword, Mutates: true, minArgs: 1, maxArgs: 1,
 			requiredACL: permission{kmsg.ACLOperationAlter, cluster},
 		},
 		"users delete": {
-			handle: deleteUsers, mutates: true, minArgs: 1, maxArgs: maxArgs,
+			handle: deleteUsers, Mutates: true, minArgs: 1, maxArgs: maxArgs,
 			requiredACL: permission{kmsg.ACLOperationAlter, cluster},
 		},
 		"quotas list": {
@@ -215,11 +215,11 @@ func operations() map[string]operation {
 			requiredACL: permission{kmsg.ACLOperationDescribeConfigs, cluster},
 		},
 		"quotas set": {
-			handle: setQuotas, mutates: true, minArgs: 1, maxArgs: maxArgs, params: quotaParams,
+			handle: setQuotas, Mutates: true, minArgs: 1, maxArgs: maxArgs, params: quotaParams,
 			requiredACL: permission{kmsg.ACLOperationAlterConfigs, cluster},
 		},
 		"quotas delete": {
-			handle: deleteQuotas, mutates: true, maxArgs: maxArgs, params: quotaParams,
+			handle: deleteQuotas, Mutates: true, maxArgs: maxArgs, params: quotaParams,
 			requiredACL: permission{kmsg.ACLOperationAlterConfigs, cluster},
 		},
 	}
@@ -263,7 +263,7 @@ func (c *console) serveOperation(r *http.Request, id *service.Identity) (any, er
 		masked:  len(conf.MaskedFields) > 0 && !slices.Contains(conf.UnmaskedUsers, id.Principal),
 		hasMask: func(topic, part string) bool { return conf.MaskFor(id.Principal, topic)[part] != nil },
 	}
-	if op.mutates && !call.dryRun {
+	if op.Mutates && !call.dryRun {
 		if r.Method != http.MethodPost {
 			return nil, service.Errorf(http.StatusMethodNotAllowed, "'moldau %s' changes the cluster: use POST", name)
 		}
@@ -291,7 +291,7 @@ func (c *console) serveOperation(r *http.Request, id *service.Identity) (any, er
 	if err == nil {
 		return operationResponse{Result: result}, nil
 	}
-	if !op.mutates && errors.Is(err, kerr.SecurityDisabled) {
+	if !op.Mutates && errors.Is(err, kerr.SecurityDisabled) {
 		return operationResponse{Notice: noAuthorizerNotice}, nil
 	}
 	problem := errorText(id, err)

@@ -2,6 +2,7 @@ package console
 
 import (
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -40,6 +41,19 @@ func TestCatalogQuotesEveryReservedWord(t *testing.T) {
 	for _, word := range syntax.Keywords() {
 		if syntax.QuoteName(word) != word && !slices.Contains(listed, word) {
 			t.Errorf("add %s to reservedWords in ui/src/statements.ts", word)
+		}
+	}
+}
+
+func TestEveryActionHasPermissions(t *testing.T) {
+	listed := findAll(`(?m)^    (\w+): `, readText(t, "ui/src/permissions.ts"))
+	pages, err := filepath.Glob("ui/src/pages/*.tsx")
+	must.OK(t, err)
+	for _, page := range pages {
+		for _, action := range findAll(`\baction="(.+?)"`, readText(t, page)) {
+			if !slices.Contains(listed, action) {
+				t.Errorf("%s has the action %s: add its permissions to ui/src/permissions.ts", page, action)
+			}
 		}
 	}
 }

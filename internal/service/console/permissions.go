@@ -12,8 +12,8 @@ import (
 	"moldau.dev/moldau/internal/service/registry/catalog"
 )
 
-// maxPermissions is the maximum number of permissions in one request.
-const maxPermissions = 128
+// MaxPermissions is the maximum number of permissions in one request to /api/v1/denials.
+const MaxPermissions = 128
 
 // serveDenials tells a page which actions to hide. The request is a list of permissions of the form "OPERATION TYPE
 // NAME", such as "write topic orders". Without a name, a permission applies to at least one resource of the type. The
@@ -26,8 +26,8 @@ func (c *console) serveDenials(r *http.Request, id *service.Identity) (any, erro
 	if err := service.ReadJSON(r, &permissions); err != nil {
 		return nil, err
 	}
-	if len(permissions) > maxPermissions {
-		return nil, invalidf("The console checks up to %d permissions: send fewer at once", maxPermissions)
+	if len(permissions) > MaxPermissions {
+		return nil, invalidf("The console checks up to %d permissions: send fewer at once", MaxPermissions)
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), operationTimeout)
 	defer cancel()

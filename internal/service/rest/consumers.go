@@ -19,9 +19,9 @@ import (
 	"moldau.dev/moldau/internal/service"
 )
 
-// maxConsumers limits the number of consumer instances on a node, and the number of cached locations of instances on
+// MaxConsumers limits the number of consumer instances on a node, and the number of cached locations of instances on
 // other nodes.
-const maxConsumers = 1024
+const MaxConsumers = 1024
 
 // consumerName identifies a consumer instance. It includes the principal, so one user cannot occupy or access the
 // instance names of another.
@@ -226,7 +226,7 @@ func (c *call) locate(name consumerName) (int32, error) {
 	}
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
-	if cs.remote == nil || len(cs.remote) >= maxConsumers {
+	if cs.remote == nil || len(cs.remote) >= MaxConsumers {
 		cs.remote = map[consumerName]int32{}
 	}
 	cs.remote[name] = node

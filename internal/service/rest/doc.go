@@ -1,7 +1,7 @@
 // Package rest provides Kafka over HTTP. It implements the v2 and v3 APIs of Confluent's REST proxy, and adds a
 // stateless endpoint for reading records. docs/reference/rest-api.md lists every endpoint.
 //
-// The function routes returns the endpoint table. Each handler receives a call, which holds one request and the
+// The function Routes returns the endpoint table. Each handler receives a call, which holds one request and the
 // identity of its sender. The only state is that of v2 consumer instances. An instance exists on the node that created
 // it, and other nodes forward its requests there.
 //

@@ -51,12 +51,12 @@ func Open(host *service.Host) (service.Handler, error) {
 	p := &proxy{host: host, browser: browse.New(host.Config.ReadBytesPerSecond)}
 	p.browser.Background = host.Admission
 	p.encoders = fair.NewPool(fair.Limit{Name: "record encodings", Size: int64(max(1, runtime.GOMAXPROCS(0)/4))})
-	p.consumers.slots = fair.NewPool(fair.Limit{Name: "consumer instances", Size: maxConsumers, Revocable: true})
+	p.consumers.slots = fair.NewPool(fair.Limit{Name: "consumer instances", Size: MaxConsumers, Revocable: true})
 	p.describing = fair.NewPool(fair.Limit{Name: "group descriptions", Size: maxGroupDescribes, Revocable: true})
 	methods := map[string][]string{}
-	for _, route := range routes() {
-		p.mux.HandleFunc(route.pattern, func(w http.ResponseWriter, r *http.Request) { p.serve(route, w, r) })
-		method, path, _ := strings.Cut(route.pattern, " ")
+	for _, route := range Routes() {
+		p.mux.HandleFunc(route.Pattern, func(w http.ResponseWriter, r *http.Request) { p.serve(route, w, r) })
+		method, path, _ := strings.Cut(route.Pattern, " ")
 		methods[path] = append(methods[path], method)
 	}
 	for path, allowed := range methods {
@@ -107,7 +107,7 @@ type object = map[string]any
 // responseWritten is the result of a handler that has already written its response.
 type responseWritten struct{}
 
-func (p *proxy) serve(route route, w http.ResponseWriter, r *http.Request) {
+func (p *proxy) serve(route Route, w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
 	c := &call{proxy: p, w: w, r: r, id: service.IdentityOf(r), ctx: ctx, status: http.StatusOK}
@@ -126,13 +126,13 @@ func (p *proxy) serve(route route, w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (c *call) admit(route route) (err error) {
+func (c *call) admit(route Route) (err error) {
 	forInstance := c.r.PathValue("instance") != ""
 	if c.id.Forwarded && !forInstance {
 		return service.Errorf(http.StatusBadRequest, "Only requests for consumer instances are relayed")
 	}
 	// In read-only mode, also reject GET requests to consumer instances, because a poll advances and commits offsets.
-	isRead := strings.HasPrefix(route.pattern, http.MethodGet) || route.isReadByPost()
+	isRead := strings.HasPrefix(route.Pattern, http.MethodGet) || route.IsReadByPost()
 	if err := c.host.CheckWritable(); err != nil && (forInstance || !isRead) {
 		return err
 	}
@@ -140,7 +140,7 @@ func (c *call) admit(route route) (err error) {
 		return service.Errorf(http.StatusMethodNotAllowed,
 			"A consumer instance does not support HEAD, which would discard records: use GET")
 	}
-	if c.r.ContentLength > maxPlainBody && !route.isProduce() {
+	if c.r.ContentLength > maxPlainBody && !route.IsProduce() {
 		return service.Errorf(http.StatusRequestEntityTooLarge,
 			"A request without records is limited to %d bytes: send less at once", maxPlainBody)
 	}

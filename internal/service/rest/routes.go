@@ -6,34 +6,37 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// route is one endpoint. If serve returns a nil result and no error, the response status is 204.
-type route struct {
-	pattern string
-	serve   func(*call) (any, error)
+// Route is one endpoint of the REST proxy.
+type Route struct {
+	// Pattern is the method and the path, in the syntax of http.ServeMux.
+	Pattern string
+	// If serve returns a nil result and no error, the response status is 204.
+	serve func(*call) (any, error)
 }
 
-// isReadByPost reports whether the route only reads records, although its method is POST.
-func (r route) isReadByPost() bool { return strings.HasSuffix(r.pattern, "{topic}/records:read") }
+// IsReadByPost reports whether the route only reads records, although its method is POST.
+func (r Route) IsReadByPost() bool { return strings.HasSuffix(r.Pattern, "{topic}/records:read") }
 
-// isProduce reports whether the route's request body may contain records.
-func (r route) isProduce() bool {
-	return strings.HasPrefix(r.pattern, "POST /topics/") ||
-		strings.Contains(r.pattern, "{topic}/records") && !r.isReadByPost()
+// IsProduce reports whether the route's request body may contain records.
+func (r Route) IsProduce() bool {
+	return strings.HasPrefix(r.Pattern, "POST /topics/") ||
+		strings.Contains(r.Pattern, "{topic}/records") && !r.IsReadByPost()
 }
 
 // recordOperation returns the ACL operation, READ or WRITE, that a route needs on the topic in its URL. It reports
 // false if the route does not read or produce records.
-func (r route) recordOperation() (kmsg.ACLOperation, bool) {
-	if r.isReadByPost() {
+func (r Route) recordOperation() (kmsg.ACLOperation, bool) {
+	if r.IsReadByPost() {
 		return kmsg.ACLOperationRead, true
 	}
-	if strings.HasPrefix(r.pattern, "GET ") {
-		return kmsg.ACLOperationRead, strings.HasSuffix(r.pattern, "{topic}/records")
+	if strings.HasPrefix(r.Pattern, "GET ") {
+		return kmsg.ACLOperationRead, strings.HasSuffix(r.Pattern, "{topic}/records")
 	}
-	return kmsg.ACLOperationWrite, r.isProduce()
+	return kmsg.ACLOperationWrite, r.IsProduce()
 }
 
-func routes() []route {
+// Routes returns all endpoints of the APIs v2 and v3.
+func Routes() []Route {
 	const (
 		instance  = "/consumers/{group}/instances/{instance}"
 		cluster   = "/v3/clusters/{cluster}"
@@ -43,7 +46,7 @@ func routes() []route {
 		group     = cluster + "/consumer-groups/{group}"
 	)
 	empty := func(*call) (any, error) { return object{}, nil }
-	all := []route{
+	all := []Route{
 		{"GET /{$}", empty},
 		{"POST /{$}", empty},
 		{"GET /brokers", (*call).brokerIDs},
@@ -122,7 +125,7 @@ func routes() []route {
 		broker + "/configs":         {"KafkaBrokerConfig", kmsg.ConfigResourceTypeBroker, "broker"},
 		topic + "/configs":          {"KafkaTopicConfig", kmsg.ConfigResourceTypeTopic, "topic"},
 	} {
-		all = append(all, []route{
+		all = append(all, []Route{
 			{"GET " + path, listHandler(s.kind, s.configs)},
 			{"POST " + path + ":alter", s.alterMany},
 			{"GET " + path + "/{name}", itemHandler(s.configs)},

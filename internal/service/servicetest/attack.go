@@ -1,7 +1,6 @@
 package servicetest
 
 import (
-	"bufio"
 	"context"
 	"io"
 	"log/slog"
@@ -14,9 +13,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/service"
+	"moldau.dev/moldau/internal/service/conntest"
 )
 
 // Use low limits on connections and concurrent requests, so that a few test clients exhaust them.
@@ -48,13 +47,13 @@ func Attack(t *testing.T, handler http.Handler, probe string, routes []string) {
 	t.Helper()
 	server := &service.Server{MaxConnections: maxConnections, Logger: slog.New(slog.DiscardHandler)}
 	defer server.Close()
-	attacker := Listen(t, server, handler, "10.0.0.1")
-	victim := Listen(t, server, handler, "10.0.0.2")
+	attacker := conntest.Listen(t, server, handler, "10.0.0.1")
+	victim := conntest.Listen(t, server, handler, "10.0.0.2")
 	wildcard := regexp.MustCompile(`\{\w+\}`)
 	for _, route := range routes {
 		line := wildcard.ReplaceAllString(strings.TrimSuffix(route, "{$}"), "1") + " HTTP/1.1\r\n"
-		rebound := Send(t, attacker, line+"Host: evil.test\r\nUser-Agent: Mozilla/5.0\r\n\r\n")
-		if status := Status(rebound); status != http.StatusForbidden {
+		rebound := conntest.Send(t, attacker, line+"Host: evil.test\r\nUser-Agent: Mozilla/5.0\r\n\r\n")
+		if status := conntest.Status(rebound); status != http.StatusForbidden {
 			t.Errorf("%s after DNS rebinding: got status %d, want 403", route, status)
 		}
 		_ = rebound.Close()
@@ -64,14 +63,14 @@ func Attack(t *testing.T, handler http.Handler, probe string, routes []string) {
 		} {
 			var held []net.Conn
 			for range maxConnections + 1 {
-				held = append(held, Send(t, attacker, line+"Host: x\r\n"+tail))
+				held = append(held, conntest.Send(t, attacker, line+"Host: x\r\n"+tail))
 			}
 			// The server accepts connections in order. Open one more connection and wait for its response, to be sure
 			// that the server has accepted all the stalled ones.
-			last := Send(t, attacker, "OPTIONS * HTTP/1.1\r\nHost: x\r\n\r\n")
-			Status(last)
-			conn := Send(t, victim, "GET "+probe+" HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
-			if status := Status(conn); status != http.StatusOK {
+			last := conntest.Send(t, attacker, "OPTIONS * HTTP/1.1\r\nHost: x\r\n\r\n")
+			conntest.Status(last)
+			conn := conntest.Send(t, victim, "GET "+probe+" HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
+			if status := conntest.Status(conn); status != http.StatusOK {
 				t.Errorf("%s whose %s: another client got status %d, want 200", route, name, status)
 			}
 			// Wait until the server closes the connection, which shows that the request has released its resources.
@@ -84,51 +83,3 @@ func Attack(t *testing.T, handler http.Handler, probe string, routes []string) {
 		}
 	}
 }
-
-// Listen adds a port to a server and returns its host:port. All clients of the port appear to have the address from.
-func Listen(t testing.TB, server *service.Server, handler http.Handler, from string) string {
-	t.Helper()
-	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
-	must.OK(t, err)
-	server.Serve(spoofingListener{l, &net.TCPAddr{IP: net.ParseIP(from)}}, handler)
-	return l.Addr().String()
-}
-
-// Send opens a connection and writes text to it. The connection is closed at the end of the test at the latest.
-func Send(t testing.TB, address, text string) net.Conn {
-	t.Helper()
-	conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", address)
-	must.OK(t, err)
-	t.Cleanup(func() { _ = conn.Close() })
-	_, _ = io.WriteString(conn, text) // Ignore a write error, because the server may close the connection at any time.
-	return conn
-}
-
-// Status waits for the header of a response and returns its status, or 0 if the connection ends first.
-func Status(conn net.Conn) int {
-	resp, err := http.ReadResponse(bufio.NewReader(conn), nil) //nolint:bodyclose // Closing would read the body.
-	if err != nil {
-		return 0
-	}
-	return resp.StatusCode
-}
-
-type spoofingListener struct {
-	net.Listener
-	from net.Addr
-}
-
-func (l spoofingListener) Accept() (net.Conn, error) {
-	conn, err := l.Listener.Accept()
-	if err != nil {
-		return nil, err
-	}
-	return spoofedConn{conn, l.from}, nil
-}
-
-type spoofedConn struct {
-	net.Conn
-	from net.Addr
-}
-
-func (c spoofedConn) RemoteAddr() net.Addr { return c.from }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -24,7 +26,7 @@ type Node struct {
 }
 
 // Start starts n brokers with the IDs 1 to n, and stops them when the test ends. The first broker is also the only
-// controller. Each setting has the form key=value.
+// controller. Each setting has the form key=value. In a value, {id} stands for the ID of the broker.
 func Start(t testing.TB, services service.Services, n int, settings ...string) []*Node {
 	t.Helper()
 	var nodes []*Node
@@ -32,6 +34,10 @@ func Start(t testing.TB, services service.Services, n int, settings ...string) [
 		"listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0", "controller.quorum.bootstrap.servers=127.0.0.1:0",
 	}
 	for id := 1; id <= n; id++ {
+		var own []string
+		for _, setting := range settings {
+			own = append(own, strings.ReplaceAll(setting, "{id}", strconv.Itoa(id)))
+		}
 		var probe nodehooks.Probe
 		hooks := nodehooks.Hooks{Services: services, FS: memfs.New(), OnReady: func(p nodehooks.Probe) { probe = p }}
 		started, err := broker.Start(t.Context(),
@@ -40,7 +46,7 @@ func Start(t testing.TB, services service.Services, n int, settings ...string) [
 				"transaction.state.log.num.partitions=1",
 				"moldau.http.listener=127.0.0.1:0", "moldau.registry.listener=127.0.0.1:0",
 				"moldau.rest.listener=127.0.0.1:0",
-			}, settings)}, hooks))
+			}, own)}, hooks))
 		must.OK(t, err)
 		node := &Node{
 			Node:     started,

@@ -100,7 +100,7 @@ func (i *instance) isHealthy() bool {
 
 func (i *instance) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	// Only a broker can relay a request, and it never relays one of a user to this service.
-	if r.URL.Path == peerPath && service.IdentityOf(r).Forwarded {
+	if r.URL.Path == PeerPath && service.IdentityOf(r).Forwarded {
 		message, _ := io.ReadAll(r.Body) // The request and the response are in memory.
 		_, _ = w.Write(encodePeerResult(i.engine.HandlePeer(r.Context(), message)))
 		return

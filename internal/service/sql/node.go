@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 
-	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/service"
 	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/process"
@@ -14,14 +13,13 @@ import (
 
 // Definition describes the SQL service of a node, whose engine runs in a child process. If process.IsChild is true, the
 // program must call process.Main with NewEngine.
-func Definition() service.Definition {
-	return definition(func(h *service.Host) (service.Handler, error) { return open(h, h.Config) })
-}
+func Definition() service.Definition { return definition(open) }
 
 // nodeMemoryDivisor leaves two thirds of a container to the broker and its other services.
 const nodeMemoryDivisor = 3
 
-func open(h *service.Host, c config.HTTP) (service.Handler, error) {
+func open(h *service.Host) (service.Handler, error) {
+	c := h.Config
 	if !c.SQL.Enable {
 		return service.Disabled("This node does not run SQL, because moldau.sql.enable is false: use another node"), nil
 	}
@@ -62,7 +60,7 @@ func relay(ctx context.Context, h *service.Host, address string, message []byte)
 		return nil, errors.New("it is not a node: give 'moldau sql serve' its own moldau.sql.service.id")
 	}
 	sender := &service.Identity{Principal: "Service:sql", Forwarded: true}
-	resp, err := h.Call(ctx, sender, node, service.SQL, http.MethodPost, peerPath, message)
+	resp, err := h.Call(ctx, sender, node, service.SQL, http.MethodPost, PeerPath, message)
 	if err != nil {
 		return nil, err
 	}

@@ -23,8 +23,8 @@ import (
 	"moldau.dev/moldau/internal/sql/types"
 )
 
-// peerPath is the path of the calls between engines.
-const peerPath = "/internal/peer"
+// PeerPath is the path of the calls between engines. Users cannot call it.
+const PeerPath = "/internal/peer"
 
 // The first byte of a peer's result says whether a response or the JSON of a types.Error follows.
 const peerSuccess, peerFailure = 0, 1
@@ -106,7 +106,7 @@ func (p *peers) send(ctx context.Context, address string, message []byte) ([]byt
 	callID := fmt.Sprint(time.Now().Unix(), ".", rand.Text())
 	keys := p.keysOf(callID, address)
 	body := bytes.NewReader(keys.request.Seal(nil, nil, message, nil))
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, p.scheme+"://"+address+peerPath, body)
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, p.scheme+"://"+address+PeerPath, body)
 	if err != nil {
 		return nil, err
 	}

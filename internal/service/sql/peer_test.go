@@ -45,7 +45,7 @@ func TestPeerRejectsOldCallsAndEmptySecret(t *testing.T) {
 	for secret, age := range map[string]time.Duration{"": 0, "right": 2 * maxCallAge} {
 		p, callID := newPeers(secret, "a:1", "http"), fmt.Sprint(time.Now().Add(-age).Unix(), ".x")
 		keys := p.keysOf(callID, p.address)
-		r := httptest.NewRequest("POST", peerPath, bytes.NewReader(keys.request.Seal(nil, nil, nil, nil)))
+		r := httptest.NewRequest("POST", PeerPath, bytes.NewReader(keys.request.Seal(nil, nil, nil, nil)))
 		r.Header.Set(callHeader, callID)
 		r.Header.Set(proofHeader, keys.proof)
 		p.handler(func(context.Context, []byte) ([]byte, error) {

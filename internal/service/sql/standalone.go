@@ -67,7 +67,7 @@ func (s *Standalone) Start(h *service.Host, bound net.Addr, mux *http.ServeMux, 
 		peers.transport.CloseIdleConnections()
 		fail(context.Cause(s.instance.stopped))
 	})
-	mux.Handle("POST "+peerPath, peers.handler(e.HandlePeer))
+	mux.Handle("POST "+PeerPath, peers.handler(e.HandlePeer))
 	mux.Handle("GET /metrics", h.Guard().ProtectMetrics(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
 		_ = s.instance.WriteMetrics(w) // An error means that the client has disconnected.
