@@ -13,6 +13,7 @@ import (
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/must"
 	cluster "moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/streams/task"
 	"moldau.dev/moldau/moldautest"
 	"moldau.dev/moldau/streams"
 )
@@ -106,6 +107,39 @@ func TestTaskStopsIfItMayHaveProcessedTheRecordsOfAReturningLog(t *testing.T) {
 			start(t, b.Broker, incrementing(strconv.Atoi), streams.Config{}).wantFailure("events-0 has lost records")
 		})
 	}
+}
+
+// A replica that copies a compacted log has no trace of an epoch whose records are all gone. The test uses an epoch
+// without records in its place.
+func TestMissingEpochIsNoLossIfCompactionExplainsIt(t *testing.T) {
+	inVirtualTime(t, func(b lossyBroker, config streams.Config) {
+		t := b.t
+		b.CreateTopic("events", 1, "cleanup.policy=compact", "segment.ms=1000", "min.cleanable.dirty.ratio=0")
+		produce(t, b.Broker, record("events", "a", "1"), record("events", "b", "2"))
+		b.increment(config, "2", "3")
+		b.Restart()
+		b.Restart()
+		produce(t, b.Broker, record("events", "b", "3"))
+
+		// Pretend that the task has read the second record in epoch 1.
+		offsets := b.committed()
+		committed := offsets["events"][0]
+		offset, marks := task.Offset{Next: committed.At, Metadata: committed.Metadata}.CutMarks()
+		mark := marks[slices.IndexFunc(marks, func(m task.Mark) bool { return m.HasName("events") && m.Offset == 2 })]
+		mark.Epoch = 1
+		committed.Metadata = offset.WithMarks(mark).Metadata
+		offsets["events"][0] = committed
+		must.OK(t, kadm.NewClient(b.Client()).CommitAllOffsets(t.Context(), "app", offsets))
+		// A record of an earlier epoch has replaced the one that was read.
+		start(t, b.Broker, incrementing(strconv.Atoi), config).wantFailure("events-0 has lost records")
+
+		time.Sleep(time.Minute) // The next record starts a segment, and the broker compacts the others in virtual time.
+		produce(t, b.Broker, record("events", "c", "4"))
+		time.Sleep(time.Minute)
+		if b.increment(config, "2", "3", "4", "5").hasLogged("has lost records") {
+			t.Error("compacted offsets count as lost")
+		}
+	}, "out")
 }
 
 func TestTaskStopsIfLostRecordsReturnBeforeItHasReadOthers(t *testing.T) {

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"log/slog"
 	"os"
@@ -10,6 +11,7 @@ import (
 
 	"moldau.dev/moldau/broker"
 	"moldau.dev/moldau/internal/cli/cmdline"
+	"moldau.dev/moldau/internal/cli/kafkascripts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -110,4 +112,16 @@ A copy writes to the original's object store only with --take-over-store.
 	cmdline.Excludes(cmd, "from-copy", "adopt", "dry-run", "standalone", "initial-controllers",
 		"no-initial-controllers", "add-scram", "ignore-formatted", "release-version", "feature")
 	return cmd
+}
+
+// formatForScript formats a node for kafka-storage.sh.
+func formatForScript(
+	ctx context.Context, env *cmdline.Env, file string, opts kafkascripts.FormatOptions,
+) (kafkascripts.Formatted, error) {
+	node, err := broker.Format(ctx, broker.Config{
+		File:    file,
+		Environ: os.Environ(),
+		Logger:  slog.New(slog.NewTextHandler(env.Err, &slog.HandlerOptions{Level: slog.LevelWarn})),
+	}, broker.FormatOptions(opts))
+	return kafkascripts.Formatted(node), err
 }

@@ -331,7 +331,8 @@ func TestServerStartRunsMoldauStart(t *testing.T) {
 		got = strings.Join(args, " ")
 		return cmdline.ExitUsage
 	}
-	code := kafkascripts.Run(t.Context(), cmdline.NewEnv(nil, io.Discard, io.Discard), start, "kafka-server-start.sh",
+	env := cmdline.NewEnv(nil, io.Discard, io.Discard)
+	code := kafkascripts.Run(t.Context(), env, kafkascripts.Moldau{Execute: start}, "kafka-server-start.sh",
 		strings.Fields("server.properties --override a=1 --override b"))
 	if want := "start --override a=1 --override b= -- server.properties"; got != want || code != 1 {
 		t.Errorf("ran %q with exit code %d, want %q and 1", got, code, want)

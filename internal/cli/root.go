@@ -77,7 +77,8 @@ func Main(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 func Execute(ctx context.Context, env *cmdline.Env, args []string) int {
 	if len(args) > 2 && args[0] == "scripts" && args[1] == "run" && kafkascripts.IsScript(args[2]) {
 		// Kafka's scripts have their own flag syntax, error output and exit codes.
-		return kafkascripts.Run(ctx, env, Execute, args[2], args[3:])
+		moldau := kafkascripts.Moldau{Execute: Execute, Format: formatForScript}
+		return kafkascripts.Run(ctx, env, moldau, args[2], args[3:])
 	}
 	addCommands := addAllCommands
 	if len(args) > 0 && args[0] == "start" {

@@ -6,12 +6,12 @@ package main
 
 import (
 	"context"
-	"fmt"
-	"io"
 	"log"
 	"os"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/examples/queue/reminders/schedule"
 )
 
 func main() {
@@ -19,43 +19,7 @@ func main() {
 	if len(os.Args) > 1 {
 		addr = os.Args[1]
 	}
-	if err := run(context.Background(), os.Stdout, kgo.SeedBrokers(addr)); err != nil {
+	if err := schedule.Run(context.Background(), os.Stdout, kgo.SeedBrokers(addr)); err != nil {
 		log.Fatal(err)
 	}
-}
-
-func run(ctx context.Context, out io.Writer, opts ...kgo.Opt) error {
-	cl, err := kgo.NewClient(append(opts,
-		kgo.DefaultProduceTopic("jobs.delayed"), kgo.ShareGroup("workers"), kgo.ConsumeTopics("jobs"))...)
-	if err != nil {
-		return err
-	}
-	defer cl.Close()
-
-	delay := []kgo.RecordHeader{{Key: "deliver-after", Value: []byte("2s")}}
-	results := cl.ProduceSync(ctx,
-		&kgo.Record{Key: []byte("order-1"), Value: []byte("remind alice"), Headers: delay},
-		&kgo.Record{Key: []byte("order-2"), Value: []byte("remind bob"), Headers: delay},
-		&kgo.Record{Key: []byte("order-1")}, // A null value cancels the reminder.
-	)
-	if err := results.FirstErr(); err != nil {
-		return err
-	}
-
-	for isDone := false; !isDone; {
-		fetches := cl.PollFetches(ctx)
-		if err := fetches.Err(); err != nil {
-			return err
-		}
-		for _, job := range fetches.Records() {
-			fmt.Fprintf(out, "%s, delivery %d\n", job.Value, job.DeliveryCount())
-			isDone = job.DeliveryCount() > 1 // The first attempt simulates a failure.
-			if isDone {
-				job.Ack(kgo.AckAccept)
-			} else {
-				job.Ack(kgo.AckRelease) // The broker delivers the job again after the group's back-off.
-			}
-		}
-	}
-	return cl.FlushAcks(ctx)
 }

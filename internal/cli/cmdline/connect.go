@@ -41,8 +41,9 @@ func connectProperties() []Property {
 // its responses are printed.
 func NewConnect(conn *Connection, cmd *cobra.Command) *Service {
 	return newService(conn, cmd, Service{
-		title: "Connect worker", name: "connect", prefix: connectPrefix, loginPrefix: connectPrefix, port: "8083",
-		variable: "MOLDAU_CONNECT", listCommand: "'moldau connectors list' lists the connectors",
+		title: "Connect worker", name: "connect", prefix: connectPrefix, loginPrefix: connectPrefix,
+		DefaultPort: "8083",
+		variable:    "MOLDAU_CONNECT", listCommand: "'moldau connectors list' lists the connectors",
 		contentType: "application/json", warningHeader: api.WarningHeader,
 		clusterID: func(ctx context.Context, send registryclient.Transport) (string, error) {
 			var info api.ServerInfo

@@ -40,7 +40,7 @@ func registryProperties() []Property {
 // Send is a registryclient.Transport.
 func NewRegistry(conn *Connection, cmd *cobra.Command) *Service {
 	return newService(conn, cmd, Service{
-		title: "schema registry", name: "registry", prefix: registryPrefix, port: "8081",
+		title: "schema registry", name: "registry", prefix: registryPrefix, DefaultPort: "8081",
 		variable: RegistryVariable, listCommand: "'moldau schemas list --deleted' lists all subjects",
 		clusterID: func(ctx context.Context, send registryclient.Transport) (string, error) {
 			return registryclient.Client{Transport: send}.ClusterID(ctx)

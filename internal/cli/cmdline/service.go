@@ -22,6 +22,10 @@ import (
 // Service connects a command to an HTTP service of the cluster, such as the schema registry. It takes the address and
 // credentials from a flag and from the properties of its Connection. It is not safe for concurrent use.
 type Service struct {
+	// DefaultPort is tried on the bootstrap servers if a broker does not say where the service is. The constructors set
+	// the conventional port of the service. It may be changed before the first request.
+	DefaultPort string
+
 	conn *Connection
 	// title names the service in messages. name is its key in a broker's servicetag.Directory.
 	title, name string
@@ -31,8 +35,6 @@ type Service struct {
 	prefix, loginPrefix string
 	// variable is the environment variable with the URL. The one with a bearer token has the suffix _TOKEN.
 	variable string
-	// port is tried on the bootstrap servers if a broker does not say where the service is.
-	port string
 	// listCommand is the hint for the status 404.
 	listCommand string
 	// contentType, if not empty, replaces that of the registry. warningHeader names a response header to print.

@@ -154,7 +154,7 @@ func (s *search) askBroker(ctx context.Context, b kadm.BrokerDetail) *endpoint {
 	listed := directory.Services[s.name]
 	switch {
 	case errors.Is(err, servicetag.ErrUnsupported):
-		if s.foreignBrokers.Add(1) == 1 && s.port == "" {
+		if s.foreignBrokers.Add(1) == 1 && s.DefaultPort == "" {
 			s.record(&s.causes, err)
 		}
 	case err != nil:
@@ -167,10 +167,10 @@ func (s *search) askBroker(ctx context.Context, b kadm.BrokerDetail) *endpoint {
 		broker := net.JoinHostPort(b.Host, fmt.Sprint(b.Port))
 		candidates = append(candidates, &endpoint{base: base, broker: broker, pins: directory.Certificates})
 	}
-	if candidates == nil && s.port != "" && !s.hasGuessed.Swap(true) {
+	if candidates == nil && s.DefaultPort != "" && !s.hasGuessed.Swap(true) {
 		// The service may run in a separate process, as it always does with Apache Kafka.
 		for _, seed := range s.settings.seeds {
-			base := baseURL(net.JoinHostPort(hostOf(seed), s.port))
+			base := baseURL(net.JoinHostPort(hostOf(seed), s.DefaultPort))
 			if !slices.ContainsFunc(candidates, func(e *endpoint) bool { return e.base == base }) {
 				candidates = append(candidates, &endpoint{base: base})
 			}

@@ -39,8 +39,9 @@ func sqlProperties() []Property {
 // NewSQL adds the flag --server to a command and its subcommands, and returns the SQL service.
 func NewSQL(conn *Connection, cmd *cobra.Command) *Service {
 	return newService(conn, cmd, Service{
-		title: "SQL service", name: "sql", flagName: "server", prefix: sqlPrefix, loginPrefix: sqlPrefix, port: "8088",
-		variable: "MOLDAU_SQL", listCommand: "check that --server names the SQL service of Moldau",
+		title: "SQL service", name: "sql", flagName: "server", prefix: sqlPrefix, loginPrefix: sqlPrefix,
+		DefaultPort: "8088",
+		variable:    "MOLDAU_SQL", listCommand: "check that --server names the SQL service of Moldau",
 		contentType: "application/json",
 		clusterID: func(ctx context.Context, send registryclient.Transport) (string, error) {
 			var info struct {

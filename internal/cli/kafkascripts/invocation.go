@@ -14,7 +14,7 @@ import (
 type invocation struct {
 	options
 	env    *cmdline.Env
-	moldau Executor
+	moldau Moldau
 	script script
 	// conn is nil until the script connects.
 	conn *cmdline.Connection

@@ -101,12 +101,9 @@ func findScript(program string) (script, bool) {
 	return scripts[i], true
 }
 
-// Executor runs a moldau command line and returns its exit code.
-type Executor func(ctx context.Context, env *cmdline.Env, args []string) int
-
 // Run runs the script program, reports its error, and returns the exit code. Scripts that start or format a node do so
 // through moldau.
-func Run(ctx context.Context, env *cmdline.Env, moldau Executor, program string, args []string) int {
+func Run(ctx context.Context, env *cmdline.Env, moldau Moldau, program string, args []string) int {
 	s, ok := findScript(program)
 	if !ok {
 		env.Report(unknownScript(program))

@@ -44,7 +44,7 @@ func runServerStart(ctx context.Context, in *invocation) error {
 	}
 	env := *in.env
 	env.Err = env.Out // Kafka logs to standard output.
-	if in.moldau(ctx, &env, args) != cmdline.ExitOK {
+	if in.moldau.Execute(ctx, &env, args) != cmdline.ExitOK {
 		return exitCode(cmdline.ExitFailure)
 	}
 	return nil

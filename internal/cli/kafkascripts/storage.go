@@ -5,14 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"log/slog"
 	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
-	"moldau.dev/moldau/broker"
 	"moldau.dev/moldau/internal/base/propfile"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/kafka"
@@ -105,7 +103,7 @@ func runStorageFormat(ctx context.Context, in *invocation) error {
 		_, err := readMetaProperties(dir)
 		return !errors.Is(err, fs.ErrNotExist)
 	})
-	opts := broker.FormatOptions{
+	opts := FormatOptions{
 		ClusterID:            in.value("cluster-id"),
 		Standalone:           in.has("standalone"),
 		NoInitialControllers: in.has("no-initial-controllers"),
@@ -117,13 +115,9 @@ func runStorageFormat(ctx context.Context, in *invocation) error {
 	if in.has("initial-controllers") {
 		opts.InitialControllers = strings.Split(in.value("initial-controllers"), ",")
 	}
-	node, err := broker.Format(ctx, broker.Config{
-		File:    in.value("config"),
-		Environ: os.Environ(),
-		Logger:  slog.New(slog.NewTextHandler(in.env.Err, &slog.HandlerOptions{Level: slog.LevelWarn})),
-	}, opts)
+	node, err := in.moldau.Format(ctx, in.env, in.value("config"), opts)
 	switch {
-	case errors.Is(err, broker.ErrAlreadyFormatted):
+	case node.Already && !opts.IgnoreFormatted:
 		return failf("Log directory %s is already formatted. "+
 			"Use --ignore-formatted to ignore this directory and format the others.", node.Dir)
 	case err != nil:
@@ -139,7 +133,7 @@ func runStorageFormat(ctx context.Context, in *invocation) error {
 }
 
 // directoryType returns Kafka's description of a log directory.
-func directoryType(dir string, node broker.Formatted, opts broker.FormatOptions) string {
+func directoryType(dir string, node Formatted, opts FormatOptions) string {
 	isVoter := opts.Standalone || slices.ContainsFunc(opts.InitialControllers, func(controller string) bool {
 		return strings.HasPrefix(controller, fmt.Sprintf("%d@", node.NodeID))
 	})

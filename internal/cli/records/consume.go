@@ -49,7 +49,8 @@ type consumeCommand struct {
 // records.
 const watchInterval = 5 * time.Second
 
-func newConsume(env *cmdline.Env, watchEvery time.Duration) *cobra.Command {
+// NewConsume returns the command 'moldau consume'. It checks for new partitions and topics at the interval watchEvery.
+func NewConsume(env *cmdline.Env, watchEvery time.Duration) *cobra.Command {
 	c := &consumeCommand{watchInterval: watchEvery}
 	cmd := &cobra.Command{
 		Use:   "consume TOPIC...",

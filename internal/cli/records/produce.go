@@ -67,7 +67,9 @@ type produceCommand struct {
 	flags interface{ Changed(string) bool }
 }
 
-func newProduce(env *cmdline.Env, afterSignal time.Duration) *cobra.Command {
+// NewProduce returns the command 'moldau produce'. After a signal such as SIGINT, the command waits at most afterSignal
+// for the next acknowledgement.
+func NewProduce(env *cmdline.Env, afterSignal time.Duration) *cobra.Command {
 	c := &produceCommand{
 		env: env, format: inputLines, afterSignal: afterSignal,
 		deliveryTimeout: defaultDeliveryTimeout, linger: -1, transactionTimeout: defaultTransactionTimeout,

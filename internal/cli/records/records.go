@@ -9,6 +9,6 @@ import (
 // New returns the commands of this package.
 func New(env *cmdline.Env) []*cobra.Command {
 	return []*cobra.Command{
-		newProduce(env, interruptedTimeout), newConsume(env, watchInterval), newFind(env), newCompare(env),
+		NewProduce(env, interruptedTimeout), NewConsume(env, watchInterval), newFind(env), newCompare(env),
 	}
 }

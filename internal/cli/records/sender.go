@@ -204,7 +204,7 @@ func (s *sender) watch(ctx, command context.Context, timeout, afterSignal time.D
 		}
 		waited := time.Since(since)
 		if waited >= timeout {
-			stalled(errStalled)
+			stalled(ErrStalled)
 			return
 		}
 		s.retries.setCapturing(waited >= reportAfter)
@@ -231,8 +231,8 @@ const reportAfter = time.Second
 // SIGINT.
 const interruptedTimeout = time.Second
 
-// errStalled indicates that no record was acknowledged within the delivery timeout.
-var errStalled = errors.New("timed out waiting for acknowledgements")
+// ErrStalled indicates that no record was acknowledged within the delivery timeout.
+var ErrStalled = errors.New("timed out waiting for acknowledgements")
 
 func (s *sender) applyOverrides(r *kgo.Record) error {
 	if s.overrides.topic != "" {
@@ -343,7 +343,7 @@ func (s *sender) finish() error {
 	defer s.mu.Unlock()
 	ackErr := s.acks.flush()
 	switch {
-	case errors.Is(context.Cause(s.writeCtx), errStalled):
+	case errors.Is(context.Cause(s.writeCtx), ErrStalled):
 		return s.stalledLocked()
 	case s.firstFailure != nil && s.failures > 1:
 		return cmdline.WithHint(
@@ -362,7 +362,7 @@ func (s *sender) finish() error {
 // most recent retry.
 func (s *sender) stalledLocked() error {
 	err := fmt.Errorf("%w: of %s, %d are confirmed as written",
-		errStalled, human.Count(s.sent, "record"), s.total.records)
+		ErrStalled, human.Count(s.sent, "record"), s.total.records)
 	hint := "'moldau topics describe' shows whether the partitions have leaders"
 	if cause := s.retries.cause(); cause != nil {
 		explained := s.explain(cause)

@@ -10,12 +10,11 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/cli/connectors"
 	"moldau.dev/moldau/internal/cli/sql"
-	"moldau.dev/moldau/internal/client/doctor"
 )
 
 func TestSuggestedCommandsExist(t *testing.T) {
 	words := regexp.MustCompile(`'[^']*'|\S+`)
-	for _, line := range doctor.SuggestedCommands() {
+	for _, line := range suggestedCommands() {
 		env, root := cmdline.NewEnv(nil, nil, nil), new(cobra.Command)
 		root.AddCommand(append(admin.New(env), connectors.New(env), sql.New(env))...)
 		cmd, args, err := root.Find(words.FindAllString(line, -1)[1:])
@@ -30,4 +29,14 @@ func TestSuggestedCommandsExist(t *testing.T) {
 			t.Errorf("%s is not a complete command: %v", line, err)
 		}
 	}
+}
+
+// suggestedCommands returns the commands of the findings in all scenarios.
+func suggestedCommands() (commands []string) {
+	for _, s := range scenarios() {
+		for _, f := range s.examine().Findings {
+			commands = append(commands, f.Command)
+		}
+	}
+	return commands
 }

@@ -47,8 +47,8 @@ func (s instanceStatus) awaitsResume() bool {
 	return s.State == "STOPPED" && s.Trace != "" && !strings.HasSuffix(s.Trace, "read-only")
 }
 
-// connectors returns the connectors of a Connect worker by name.
-func (s Service) connectors(ctx context.Context) (all map[string]Connector, _ error) {
+// Connectors returns the connectors of a Connect worker by name.
+func (s Service) Connectors(ctx context.Context) (all map[string]Connector, _ error) {
 	err := s.send(ctx, http.MethodGet, "/connectors?expand=status&expand=explain", nil, &all)
 	return all, err
 }

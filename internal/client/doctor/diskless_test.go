@@ -1,4 +1,4 @@
-package doctor
+package doctor_test
 
 import (
 	"moldau.dev/moldau/internal/client/admin"

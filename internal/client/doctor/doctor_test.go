@@ -1,4 +1,4 @@
-package doctor
+package doctor_test
 
 import (
 	"context"
@@ -14,12 +14,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/client/doctor"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/nodetag"
 	"moldau.dev/moldau/internal/kafka/extension/operations"
 	"moldau.dev/moldau/internal/kafka/extension/scrubtag"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 )
+
+// Facts keeps the rows of the scenario tables short.
+type Facts = doctor.Facts
+
+const day = 24 * time.Hour
 
 const gib = 1 << 30
 
@@ -326,13 +332,14 @@ func TestWorkerIsAskedOnlyIfItIsKnownToExist(t *testing.T) {
 	used := []admin.TopicInventory{{}}
 	used[0].Name = kafka.ConnectConfigTopic
 	const topic = kafka.ConnectConfigTopic
-	if (Service{Send: send}).isExpected(nil, topic) {
+	if (doctor.Service{Send: send}).IsExpected(nil, topic) {
 		t.Error("a worker is expected without its topic")
 	}
-	if _, err := (Service{}).connectors(t.Context()); !(Service{}).isExpected(used, topic) || err == nil {
+	if _, err := (doctor.Service{}).Connectors(t.Context()); !(doctor.Service{}).IsExpected(used, topic) || err == nil {
 		t.Error("a worker that exists but cannot be reached causes no error")
 	}
-	if !(Service{Send: send}).isExpected(used, topic) || !(Service{Send: send, IsNamed: true}).isExpected(nil, topic) {
+	if !(doctor.Service{Send: send}).IsExpected(used, topic) ||
+		!(doctor.Service{Send: send, IsNamed: true}).IsExpected(nil, topic) {
 		t.Error("a worker is not expected despite its topic or its address")
 	}
 }
@@ -433,7 +440,7 @@ func skipScenarios() []scenario {
 		return func(f *Facts) {
 			withQuery("{}")(f)
 			skips := admin.Skips{Skipped: map[string]int64{"late": 3}, LastSkipped: f.Now.Add(-age)}
-			f.Groups.Value = []Group{{Name: group, Skips: skips}, {Name: "other"}}
+			f.Groups.Value = []doctor.Group{{Name: group, Skips: skips}, {Name: "other"}}
 		}
 	}
 	withIncidents := func(incidents string) func(*Facts) {
@@ -474,10 +481,10 @@ func skipScenarios() []scenario {
 			}
 		}, warning, "broker 2, see its log: 5 delivery_limit"},
 		{"a group behind retention", func(f *Facts) {
-			f.Groups.Value = []Group{{Name: "billing", Deleted: map[string]int64{"orders": 7}}}
+			f.Groups.Value = []doctor.Group{{Name: "billing", Deleted: map[string]int64{"orders": 7}}}
 		}, warning, "billing: 7 offsets of orders"},
 		{"a share group on brokers that do not count skips", func(f *Facts) {
-			f.Groups.Value = []Group{{Name: "jobs", IsShare: true}}
+			f.Groups.Value = []doctor.Group{{Name: "jobs", IsShare: true}}
 			f.Nodes[0].Report.ShareSkips = []nodetag.Skip{{Reason: "deleted"}}
 		}, "skipped-records?", "nodes 2, 3: Apache Kafka"},
 		{"a connector on a Java worker", withConnectors(`{"a": {}}`), "skipped-records?", "connector a: a Java worker"},
@@ -527,10 +534,10 @@ func missingFactScenarios() []scenario {
 	}
 }
 
-func (s scenario) examine() *Report {
+func (s scenario) examine() *doctor.Report {
 	facts := production()
 	s.change(facts)
-	return Examine(facts, nil)
+	return doctor.Examine(facts, nil)
 }
 
 func TestScenariosHaveTheExpectedFindings(t *testing.T) {
@@ -548,7 +555,7 @@ func TestScenariosHaveTheExpectedFindings(t *testing.T) {
 		for _, c := range report.Checks {
 			if len(c.Unchecked) > 0 {
 				got = append(got, c.Name+"?")
-				if c.Status == Passed {
+				if c.Status == doctor.Passed {
 					t.Errorf("%s: %s has passed without running completely", s.name, c.Name)
 				}
 			}
@@ -559,7 +566,7 @@ func TestScenariosHaveTheExpectedFindings(t *testing.T) {
 			t.Errorf("%s: the report lacks %q:\n%s", s.name, s.text, text)
 		}
 	}
-	for _, name := range CheckNames() {
+	for _, name := range doctor.CheckNames() {
 		if !hasFindings[name] {
 			t.Errorf("no scenario has a finding of the check %s", name)
 		}
@@ -569,9 +576,9 @@ func TestScenariosHaveTheExpectedFindings(t *testing.T) {
 func TestSkippedCheckHasNoFindingsAndHasNotPassed(t *testing.T) {
 	facts := production()
 	setReplicas(facts, 1)
-	report := Examine(facts, []string{"replication"})
-	status := report.Checks[slices.Index(CheckNames(), "replication")].Status
-	if len(report.Findings) > 0 || status != Skipped {
+	report := doctor.Examine(facts, []string{"replication"})
+	status := report.Checks[slices.Index(doctor.CheckNames(), "replication")].Status
+	if len(report.Findings) > 0 || status != doctor.Skipped {
 		t.Errorf("got the status %s and the findings %v", status, report.Findings)
 	}
 }

@@ -70,9 +70,9 @@ type Service struct {
 	IsNamed bool
 }
 
-// isExpected reports whether the user has named the service, or the cluster has a topic with the given prefix. Without
+// IsExpected reports whether the user has named the service, or the cluster has a topic with the given prefix. Without
 // its topic the service has no work, so the doctor does not spend time searching for it.
-func (s Service) isExpected(topics []admin.TopicInventory, prefix string) bool {
+func (s Service) IsExpected(topics []admin.TopicInventory, prefix string) bool {
 	return s.IsNamed ||
 		slices.ContainsFunc(topics, func(t admin.TopicInventory) bool { return strings.HasPrefix(t.Name, prefix) })
 }
@@ -128,11 +128,11 @@ func Gather(ctx context.Context, cl *admin.Client, sources Sources, now time.Tim
 	}
 	deadline := time.AfterFunc(operationsTimeout-time.Since(began), cancel)
 	defer deadline.Stop()
-	if err == nil && sources.Connect.isExpected(inventory.Topics, kafka.ConnectConfigTopic) {
-		facts.Connectors = read(ctx, nil, sources.Connect.connectors)
+	if err == nil && sources.Connect.IsExpected(inventory.Topics, kafka.ConnectConfigTopic) {
+		facts.Connectors = read(ctx, nil, sources.Connect.Connectors)
 	}
 	needsQueries := !slices.Contains(sources.Skip, queriesCheck)
-	if err == nil && needsQueries && sources.SQL.isExpected(inventory.Topics, kafka.SQLPrefix) {
+	if err == nil && needsQueries && sources.SQL.IsExpected(inventory.Topics, kafka.SQLPrefix) {
 		facts.Queries = read(ctx, nil, sources.SQL.queries)
 	}
 	wg.Wait()

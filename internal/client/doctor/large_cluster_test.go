@@ -1,4 +1,4 @@
-package doctor
+package doctor_test
 
 import (
 	"fmt"
@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/client/doctor"
 )
 
 // BenchmarkExamineMillionReplicas measures the checks for 100 brokers and 3,334 topics of 100 partitions.
@@ -40,6 +41,6 @@ func BenchmarkExamineMillionReplicas(b *testing.B) {
 		f.Topics = append(f.Topics, t)
 	}
 	for b.Loop() {
-		Examine(f, nil)
+		doctor.Examine(f, nil)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/history"
 )
 
-// The tests with a real broker are in package integration.
+// The tests with a real broker are in internal/connect/worker.
 func TestStartOfPartition(t *testing.T) {
 	// Epoch 0 has the offsets before 100, and epoch 50 those before 300.
 	log := &partitionLog{logID: logID{"cluster", "topic"}, leaderEpoch: 50}

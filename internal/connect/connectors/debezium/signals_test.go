@@ -8,14 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kgo"
-
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/connect/connecttest"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/connect/connectors/debezium/incremental"
-	"moldau.dev/moldau/moldautest"
 )
 
 // emptyDatabase has empty tables, and records the jobs.
@@ -126,44 +122,6 @@ func TestOnlyRequestsReadOverriddenTables(t *testing.T) {
 	if s.Table("public.a").Turn == 0 {
 		t.Errorf("the request is rejected: %s", monitor.Alert("signal_rejected"))
 	}
-}
-
-func TestDeletedSignalsRaiseAnAlert(t *testing.T) {
-	broker := moldautest.Start(t, moldautest.WithTopic("signals", 1))
-	client := broker.Client(kgo.DefaultProduceTopic("signals"))
-	s, _, monitor := newSnapshots(t)
-	s.task.Cluster = connecttest.OpenCluster(broker.Addrs())
-	s.options.SignalTopic, s.options.SignalKey = "signals", "own"
-	produce := func(key string) {
-		must.OK(t, client.ProduceSync(t.Context(), kgo.KeyStringRecord(key, `{"type": "pause-snapshot"}`)).FirstErr())
-	}
-	deleteBefore := func(offset int64) {
-		offsets := kadm.Offsets{"signals": {0: {Topic: "signals", At: offset}}}
-		must.OK(t, must.Get(kadm.NewClient(client).DeleteRecords(t.Context(), offsets)).Error())
-	}
-	restart := func(wantsAlert bool) {
-		t.Helper()
-		inbox := make(chan delivery, 10)
-		topic := newSignalTopic(s.options, &s.task.Task, s.channels.TopicPosition, inbox)
-		must.OK(t, topic.read(t.Context()))
-		topic.client.Close()
-		for len(inbox) > 0 {
-			must.OK(t, s.handle(t.Context(), <-inbox))
-		}
-		if alert := monitor.Alert("signal_rejected"); strings.Contains(alert, "deleted") != wantsAlert {
-			t.Errorf("the alert is %q", alert)
-		}
-	}
-	restart(false)
-	produce("own")
-	produce("own")
-	deleteBefore(1)
-	restart(true) // The second signal must not clear the alert.
-	produce("own")
-	produce("other")
-	restart(false)
-	deleteBefore(4)
-	restart(false)
 }
 
 func TestConditionsCanOnlyCompareVisibleColumns(t *testing.T) {

@@ -1,3 +1,0 @@
-// Package integration tests Connect's tasks and the mirror connectors against a broker. The tests share one binary,
-// because linking the broker takes longer than most of them run. Tests that need no broker are beside their code.
-package integration
