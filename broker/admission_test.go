@@ -44,7 +44,7 @@ func TestCompactionPassesThroughTheAdmissionControl(t *testing.T) {
 func TestOnlyAppendsOutsideTheBackgroundWorkOfNodesAreMeasured(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, securedSettings()...)
-	must.Get(kadm.NewClient(n.client(loginAs("root"))).CreateTopic(t.Context(), 1, 1, nil, "t"))
+	must.Get(kadm.NewClient(n.client(loginAs("root"))).CreateTopic(t.Context(), 1, 1, nil, "t"))(t)
 	background := n.shared.background
 	claim := kgo.SoftwareNameAndVersion("test"+extension.BackgroundSuffix, "1")
 	// isMeasured sends some requests, whose records are appended unless the user lacks the permission.
@@ -58,7 +58,7 @@ func TestOnlyAppendsOutsideTheBackgroundWorkOfNodesAreMeasured(t *testing.T) {
 			req.Acks, req.Topics = -1, []kmsg.ProduceRequestTopic{{
 				Topic: "t", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch.Build()}},
 			}}
-			must.Get(cl.SeedBrokers()[0].Request(t.Context(), req))
+			must.Get(cl.SeedBrokers()[0].Request(t.Context(), req))(t)
 		}
 		return background.Stats().Observed > before
 	}
@@ -72,7 +72,7 @@ func TestOnlyAppendsOutsideTheBackgroundWorkOfNodesAreMeasured(t *testing.T) {
 	must.Eventually(t, "a producer is measured", func() bool { return isMeasured(root) })
 	acls := kadm.NewACLs().Allow("User:alice").Topics("t").Operations(kadm.OpWrite).
 		ResourcePatternType(kadm.ACLPatternLiteral)
-	must.Get(kadm.NewClient(root).CreateACLs(t.Context(), acls))
+	must.Get(kadm.NewClient(root).CreateACLs(t.Context(), acls))(t)
 	must.Eventually(t, "the claim of a user is ignored", func() bool { return isMeasured(alice) })
 }
 

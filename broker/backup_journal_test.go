@@ -66,7 +66,7 @@ func awaitJournal(t *testing.T, store *memstore.Store, topic string, total int) 
 			if err != nil {
 				return false
 			}
-			for _, e := range must.Get(journal.Decode(data)).Entries {
+			for _, e := range must.Get(journal.Decode(data))(t).Entries {
 				if p := e.Partition.Partition; e.Topic == topic && e.To > ends[p] {
 					sum, ends[p] = sum+int(e.To-ends[p]), e.To
 				}
@@ -251,7 +251,7 @@ func TestJournalReplaysTransactionsAndDeletions(t *testing.T) {
 	var starts kadm.Offsets
 	starts.AddOffset("trimmed", 0, 15, -1)
 	starts.AddOffset("emptied", 0, 15, -1)
-	must.OK(t, must.Get(n.admin().DeleteRecords(t.Context(), starts)).Error())
+	must.OK(t, must.Get(n.admin().DeleteRecords(t.Context(), starts))(t).Error())
 	n.stop()
 	n = startBackupNode(t, store, restoreSettings...)
 	n.checkMissing(`trimmed: the deleted records at the offsets of the group "billing"`)

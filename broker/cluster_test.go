@@ -181,23 +181,30 @@ func (c *testCluster) client(opts ...kgo.Opt) *kgo.Client {
 // guarantees that the controller has committed the topic. All nodes must be running.
 func (c *testCluster) createTopic(client *kgo.Client, topic string, partitions int32, configs map[string]*string) {
 	c.t.Helper()
-	must.Eventually(c.t, "the topic is created", func() bool {
-		_, err := kadm.NewClient(client).CreateTopic(c.t.Context(), partitions, 3, configs, topic)
-		if errors.Is(err, kerr.InvalidReplicationFactor) {
-			return false // Retry, because fewer than three brokers are available for the three replicas yet.
-		}
-		// Accept TOPIC_ALREADY_EXISTS, because the client may resend a successful CreateTopics request after a
-		// controller election.
-		if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
-			c.t.Fatal(err)
-		}
-		return true
-	})
+	createTopic(c.t, client, topic, partitions, 3, configs)
 	for _, n := range c.nodes {
 		must.Eventually(c.t, "the node knows the topic", func() bool {
 			return n.meta.metadata.Image().Topic(topic) != nil && n.broker.replicas.Image().Topic(topic) != nil
 		})
 	}
+}
+
+// createTopic creates a topic in spite of the failovers that a busy machine causes in a cluster that runs in real time.
+func createTopic(
+	t testing.TB, cl *kgo.Client, topic string, partitions int32, replicas int16, configs map[string]*string,
+) {
+	t.Helper()
+	must.Eventually(t, "the topic is created", func() error {
+		_, err := kadm.NewClient(cl).CreateTopic(t.Context(), partitions, replicas, configs, topic)
+		if errors.Is(err, kerr.InvalidReplicationFactor) {
+			return err // Too few brokers are available.
+		}
+		// After a controller election, the broker sends the request again, although it may have succeeded.
+		if !errors.Is(err, kerr.TopicAlreadyExists) {
+			must.OK(t, err)
+		}
+		return nil
+	})
 }
 
 // When the active controller fails, the other two nodes elect a new one. The metadata is preserved and can be changed
@@ -206,10 +213,8 @@ func TestClusterSurvivesControllerFailure(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, staticVoters)
 	c.start(0, 1, 2)
-	admin := kadm.NewClient(c.client())
-	if _, err := admin.CreateTopic(t.Context(), 3, 1, nil, "before"); err != nil {
-		t.Fatal(err)
-	}
+	client := c.client()
+	createTopic(t, client, "before", 3, 1, nil)
 	first := c.awaitActiveController()
 	gone := c.nodes[first]
 	c.nodes[first] = nil
@@ -217,11 +222,7 @@ func TestClusterSurvivesControllerFailure(t *testing.T) {
 	if second := c.awaitActiveController(); second == first {
 		t.Fatal("no other node became the active controller")
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), must.Timeout)
-	defer cancel()
-	if _, err := admin.CreateTopic(ctx, 3, 1, nil, "after"); err != nil {
-		t.Fatal(err)
-	}
+	createTopic(t, client, "after", 3, 1, nil)
 	c.start(first)
 	must.Eventually(t, "the restarted node knows the new topic", func() bool {
 		return c.nodes[first].meta.metadata.Image().Topic("after") != nil
@@ -273,9 +274,7 @@ func TestControllersJoinARunningCluster(t *testing.T) {
 	c.nodes[0] = nil
 	first.stopAbruptly()
 	c.awaitActiveController()
-	if _, err := kadm.NewClient(c.client()).CreateTopic(t.Context(), 1, 1, nil, "after"); err != nil {
-		t.Fatal(err)
-	}
+	createTopic(t, c.client(), "after", 1, 1, nil)
 }
 
 // A node whose disk was replaced must not be formatted as a second cluster.

@@ -22,7 +22,7 @@ func TestCopiedClusterGetsNewLeaderEpochsAndProducerIDsOnce(t *testing.T) {
 	store := memstore.New()
 	c := startBackupCluster(t, store)
 	n := c.nodes[0]
-	must.Get(n.admin().CreateTopic(t.Context(), 1, 3, nil, "t"))
+	c.createTopic(n.client(), "t", 1, nil)
 	n.produce("t", 0, 1)
 	if err := FormatCopy(c.configs[0], CopyOptions{ClusterID: "new"}); !errors.Is(err, ErrLogDirLocked) {
 		t.Errorf("a running node: %v", err)

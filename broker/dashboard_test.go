@@ -76,7 +76,7 @@ func addMirrorSeries(t *testing.T, known map[string]map[string]bool, source stri
 	put := mirrortag.Put.NewRequest(mirrortag.PutArgs{Create: true, Spec: mirrortag.Spec{
 		Name: "east", Source: map[string]string{"bootstrap.servers": source}, SyncIntervalMs: 20,
 	}})
-	must.Get(mirrortag.Put.ResultOf(sendRequest[*kmsg.DescribeClusterResponse](standby.rawWithTopicNames(), put)))
+	must.Get(mirrortag.Put.ResultOf(sendRequest[*kmsg.DescribeClusterResponse](standby.rawWithTopicNames(), put)))(t)
 	must.Eventually(t, "the mirror has a lag and has copied the groups", func() bool {
 		for name, labels := range seriesOf(standby.scrape()) {
 			if strings.HasPrefix(name, "moldau_mirror_") {

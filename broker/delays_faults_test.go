@@ -27,7 +27,7 @@ func checkRepeatedDelivery(t *testing.T, idOffset kafka.ProducerID, sequence int
 		f.send("later - a deliver-after=0", "later - b deliver-after=2s")
 		f.wantAfter(time.Second/2, "a")
 		// Write the delivery of b, as if the delay topic had lost its outbox, and let a new leader find it.
-		target := must.Get(f.broker.replicas.Replica(kafka.TopicPartition{Topic: "jobs"}))
+		target := must.Get(f.broker.replicas.Replica(kafka.TopicPartition{Topic: "jobs"}))(t)
 		lost := schedule.Outbox{Messages: schedule.Messages("\x01\x02b\x00")}
 		lost.ProducerID, lost.Sequence = target.Log().ActiveProducers()[0].ProducerID+idOffset, sequence
 		must.OK(t, target.Produce(t.Context(), lost.Delivery(time.Now().UnixMilli()), time.Second))

@@ -60,14 +60,14 @@ func (f *delayFixture) create(topic string, settings ...string) {
 		key, value, _ := strings.Cut(s, "=")
 		configs[key] = &value
 	}
-	must.Get(kadm.NewClient(f.root).CreateTopic(f.t.Context(), 1, 1, configs, topic))
+	must.Get(kadm.NewClient(f.root).CreateTopic(f.t.Context(), 1, 1, configs, topic))(f.t)
 }
 
 func (f *delayFixture) alter(topic, setting string) error {
 	key, value, _ := strings.Cut(setting, "=")
 	defer time.Sleep(time.Millisecond) // In virtual time, this waits until the node has applied the change.
 	return must.Get(kadm.NewClient(f.root).AlterTopicConfigs(f.t.Context(),
-		[]kadm.AlterConfig{{Name: key, Value: &value}}, topic))[0].Err
+		[]kadm.AlterConfig{{Name: key, Value: &value}}, topic))(f.t)[0].Err
 }
 
 // try produces a record that is written as "topic key value header=value...". A dash stands for null.
@@ -101,7 +101,7 @@ func (f *delayFixture) sendBatch(b record.Batch) *kmsg.ProduceResponse {
 		Topic: "later", TopicID: f.broker.replicas.Image().Topic("later").ID,
 		Partitions: []kmsg.ProduceRequestTopicPartition{{Records: b}},
 	}}}
-	return must.Get(req.RequestWith(f.t.Context(), f.root))
+	return must.Get(req.RequestWith(f.t.Context(), f.root))(f.t)
 }
 
 func (f *delayFixture) wantError(err, want error) {
@@ -123,7 +123,7 @@ func (f *delayFixture) stored(topic string) (all []string) {
 			all = append(all, text)
 		}
 		return nil
-	}))
+	}))(f.t)
 	return all
 }
 
@@ -137,11 +137,11 @@ func (f *delayFixture) wantAfter(d time.Duration, want string) {
 }
 
 func callAs[A, R any](f *delayFixture, cl *kgo.Client, method storetag.Method[A, R], args A) (R, error) {
-	return method.ResultOf(must.Get(cl.Request(f.t.Context(), method.NewRequest(args))))
+	return method.ResultOf(must.Get(cl.Request(f.t.Context(), method.NewRequest(args)))(f.t))
 }
 
 func (f *delayFixture) status() delaytag.PartitionStatus {
-	return must.Get(callAs(f, f.root, delaytag.Status, struct{}{}))[0]
+	return must.Get(callAs(f, f.root, delaytag.Status, struct{}{}))(f.t)[0]
 }
 
 func TestDelayedRecordsCanBeListedReplacedAndCanceled(t *testing.T) {
@@ -150,7 +150,7 @@ func TestDelayedRecordsCanBeListedReplacedAndCanceled(t *testing.T) {
 			"later a new deliver-after=5000 trace=1", "later - x deliver-after=3s", "later - y deliver-after=3s")
 		var listed []string
 		for args := (delaytag.ListArgs{Topic: "later", Limit: 2}); len(listed) == 0 || args.Cursor != nil; {
-			page := must.Get(callAs(f, f.root, delaytag.List, args))
+			page := must.Get(callAs(f, f.root, delaytag.List, args))(t)
 			listed = append(listed, fmt.Sprint(len(page.Records), string(page.Records[0].Value)))
 			args.Cursor = page.Next
 		}
@@ -246,7 +246,7 @@ func TestInvalidDelayedRecordsAndSettingsAreRejected(t *testing.T) {
 		for _, setting := range []string{"moldau.delay.target=plain", "moldau.delay.target=", "cleanup.policy=delete"} {
 			f.wantError(f.alter("later", setting), kerr.InvalidConfig)
 		}
-		f.wantError(must.Get(kadm.NewClient(f.root).UpdatePartitions(t.Context(), 2, "later")).Error(),
+		f.wantError(must.Get(kadm.NewClient(f.root).UpdatePartitions(t.Context(), 2, "later"))(t).Error(),
 			kerr.PolicyViolation)
 		must.OK(t, f.alter("jobs", "confluent.value.schema.validation=true"))
 		f.wantError(f.try(f.root, "later k no-schema deliver-after=0"), kerr.InvalidRecord)
@@ -294,7 +294,7 @@ func TestDelayedRecordsWaitForTheirTarget(t *testing.T) {
 	withDelayTopic(t, func(t *testing.T, f *delayFixture) {
 		f.send("later - first deliver-after=0", "later - second deliver-after=2s")
 		f.wantAfter(time.Second/2, "first")
-		must.Get(kadm.NewClient(f.root).DeleteTopic(t.Context(), "jobs"))
+		must.Get(kadm.NewClient(f.root).DeleteTopic(t.Context(), "jobs"))(t)
 		time.Sleep(10 * time.Second)
 		if s := f.status(); s.Waiting != 1 || s.OverdueMs < 8000 || !strings.Contains(s.Problem, "does not exist") {
 			t.Errorf("got the status %+v", s)
@@ -313,7 +313,7 @@ func TestSchedulingNeedsPermissionForTheTarget(t *testing.T) {
 		alice := f.client(loginAs("alice"))
 		service := f.client(loginAs("root"),
 			kgo.SoftwareNameAndVersion("moldau", usertag.User{Principal: "User:alice"}.AppendTo("1")))
-		if all := must.Get(callAs(f, alice, delaytag.Status, struct{}{})); len(all) > 0 {
+		if all := must.Get(callAs(f, alice, delaytag.Status, struct{}{}))(t); len(all) > 0 {
 			t.Errorf("a user without permissions sees %+v", all)
 		}
 		f.allowWrite("User:alice", "*", "later")
@@ -333,7 +333,7 @@ func TestSchedulingNeedsPermissionForTheTarget(t *testing.T) {
 
 func (f *delayFixture) allowWrite(principal, host string, topics ...string) {
 	must.Get(kadm.NewClient(f.root).CreateACLs(f.t.Context(), kadm.NewACLs().Allow(principal).AllowHosts(host).
-		Topics(topics...).ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpWrite)))
+		Topics(topics...).ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpWrite)))(f.t)
 }
 
 func TestServiceLendsItsUserNoPermissionForTheTarget(t *testing.T) {
@@ -353,7 +353,7 @@ func TestQuotaCountsDelayedRecordsWithoutCompression(t *testing.T) {
 		must.Get(kadm.NewClient(f.root).AlterClientQuotas(t.Context(), []kadm.AlterClientQuotaEntry{{
 			Entity: kadm.ClientQuotaEntity{{Type: "user"}},
 			Ops:    []kadm.AlterClientQuotaOp{{Key: "producer_byte_rate", Value: 10_000}},
-		}}))
+		}}))(t)
 		must.OK(t, f.alter("jobs", "max.message.bytes=1000000"))
 		options := record.NewOptions(0)
 		options.Codec = compress.Gzip
@@ -370,7 +370,7 @@ func TestDelayStatusDoesNotRevealWhichTopicsExist(t *testing.T) {
 		f.create("probe", "moldau.delay.target=secret")
 		f.allowWrite("User:alice", "*", "probe")
 		time.Sleep(10 * time.Second) // The time is virtual.
-		if s := must.Get(callAs(f, f.client(loginAs("alice")), delaytag.Status, struct{}{}))[0]; s.Problem != "" {
+		if s := must.Get(callAs(f, f.client(loginAs("alice")), delaytag.Status, struct{}{}))(t)[0]; s.Problem != "" {
 			t.Errorf("a user without permissions for the target sees %q", s.Problem)
 		}
 	})
@@ -392,10 +392,11 @@ func TestCancellationDoesNotOvertakeRetriedBatch(t *testing.T) {
 			b.Append(0, r.Key, r.Value, r.Headers...)
 			req := kmsg.NewPtrProduceRequest()
 			req.Topics = []kmsg.ProduceRequestTopic{{
-				Topic: "later", TopicID: must.Get(kadm.NewClient(f.root).ListTopics(t.Context()))["later"].ID,
+				Topic: "later", TopicID: must.Get(kadm.NewClient(f.root).ListTopics(t.Context()))(t)["later"].ID,
 				Partitions: []kmsg.ProduceRequestTopicPartition{{Records: b.Build()}},
 			}}
-			resp := must.Get(req.RequestWith(t.Context(), f.root.SeedBrokers()[0])) // A producer uses one connection.
+			// A producer uses one connection.
+			resp := must.Get(req.RequestWith(t.Context(), f.root.SeedBrokers()[0]))(t)
 			return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
 		}
 		key, headers := []byte("k"), []record.Header{{Key: "deliver-after", Value: []byte("1s")}}

@@ -48,7 +48,7 @@ func TestEachRackDownloadsAnObjectOnce(t *testing.T) {
 			conn.sendSequenced(int32(i))
 			conn.wantProduced(i)
 			for _, v := range c.nodes {
-				if got := must.Get(dialVirtualNode(v, "").fetchEvents(int64(i), 1)); len(got) == 0 {
+				if got := must.Get(dialVirtualNode(v, "").fetchEvents(int64(i), 1))(t); len(got) == 0 {
 					t.Fatalf("offset %d is missing", i)
 				}
 			}
@@ -110,7 +110,7 @@ func TestObjectsAreKeptForABrokerThatIsDown(t *testing.T) {
 		}
 		c.launch(c.nodes[1])
 		checkContiguous(t, "events", c.consume("events", 100), 100)
-		must.Get(c.admin().DeleteTopic(t.Context(), "events"))
+		must.Get(c.admin().DeleteTopic(t.Context(), "events"))(t)
 		must.Eventually(t, "the objects are deleted", func() bool { return len(c.objects()) == 0 })
 	})
 }
@@ -175,7 +175,7 @@ func TestDisklessFetchWaitsForItsMinimumOfRecords(t *testing.T) {
 			}
 		}()
 		want := 5 * len(sequenced(0).Topics[0].Partitions[0].Records)
-		if got := must.Get(dialVirtualNode(c.nodes[0], "").fetchEvents(0, int32(want))); len(got) != want {
+		if got := must.Get(dialVirtualNode(c.nodes[0], "").fetchEvents(0, int32(want)))(t); len(got) != want {
 			t.Errorf("%d bytes, want %d", len(got), want)
 		}
 		producer.wantProduced(0, 1, 2, 3, 4)

@@ -21,7 +21,7 @@ func TestMetricsAndTrafficCountTheRecordsOfDisklessTopics(t *testing.T) {
 
 	var clicks storetag.TopicTraffic
 	resp := sendRequest[*kmsg.DescribeClusterResponse](n.rawWithTopicNames(), storetag.Traffic.NewRequest(struct{}{}))
-	for _, traffic := range must.Get(storetag.Traffic.ResultOf(resp)) {
+	for _, traffic := range must.Get(storetag.Traffic.ResultOf(resp))(t) {
 		if traffic.Topic == "clicks" {
 			clicks = traffic
 		}

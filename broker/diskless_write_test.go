@@ -80,7 +80,7 @@ func (c *zonedCluster) place(replicas ...[]int32) {
 			kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(i), Replicas: ids})
 	}
 	req := &kmsg.CreateTopicsRequest{TimeoutMillis: 5000, Topics: []kmsg.CreateTopicsRequestTopic{topic}}
-	must.OK(c.t, kerr.ErrorForCode(must.Get(req.RequestWith(c.t.Context(), c.client())).Topics[0].ErrorCode))
+	must.OK(c.t, kerr.ErrorForCode(must.Get(req.RequestWith(c.t.Context(), c.client()))(c.t).Topics[0].ErrorCode))
 	time.Sleep(time.Second) // In virtual time, this lets all brokers apply the change.
 }
 
@@ -161,7 +161,7 @@ func TestDisklessRecordsSurviveTheLeader(t *testing.T) {
 		c.place([]int32{2, 1, 3})
 		c.produce("events", 0, 5000, smallBatches()...)
 		log := c.firstLog("events")
-		if held := must.Get(log.References()); held.Count == 0 || log.Size() != held.Count*record.ReferenceSize {
+		if held := must.Get(log.References())(t); held.Count == 0 || log.Size() != held.Count*record.ReferenceSize {
 			t.Fatalf("the follower has %d bytes and %d references", log.Size(), held.Count)
 		}
 		c.nodes[1].stop()

@@ -36,7 +36,7 @@ func (n *testNode) alterSelf(settings ...string) kadm.AlterConfigsResponse {
 			configs = append(configs, kadm.AlterConfig{Name: name, Op: kadm.DeleteConfig})
 		}
 	}
-	return must.Get(n.admin().AlterBrokerConfigs(n.t.Context(), configs, int32(n.shared.nodeID())))[0]
+	return must.Get(n.admin().AlterBrokerConfigs(n.t.Context(), configs, int32(n.shared.nodeID())))(n.t)[0]
 }
 
 func (n *testNode) mustAlterSelf(settings ...string) {
@@ -102,7 +102,7 @@ func TestListenerIsAddedAndRemovedWithoutRestart(t *testing.T) {
 	}
 	anonymous := n.dial("OUT")
 	_, _ = anonymous.Write(frameOf(kmsg.NewPtrMetadataRequest(), 1))
-	must.Get(readFrame(anonymous))
+	must.Get(readFrame(anonymous))(t)
 	n.scrape().want(1, "kafka_server_socket_server_metrics_connection_count", "listener", "OUT")
 }
 
@@ -150,7 +150,7 @@ func TestBrokerStartsWithoutAnAddedListenerThatIsBroken(t *testing.T) {
 		"listener.name.tls.ssl.keystore.location="+store)
 	must.Eventually(t, "both are advertised", func() bool { return n.advertises("BUSY") && n.advertises("TLS") })
 	n.stop()
-	other := must.Get(new(net.ListenConfig).Listen(t.Context(), "tcp", address))
+	other := must.Get(new(net.ListenConfig).Listen(t.Context(), "tcp", address))(t)
 	if err := os.Rename(store, store+".away"); err != nil {
 		t.Fatal(err)
 	}
@@ -160,7 +160,7 @@ func TestBrokerStartsWithoutAnAddedListenerThatIsBroken(t *testing.T) {
 		t.Error("a broken listener is open or advertised")
 	}
 	reported := func() []string {
-		return must.Get(requestReport(t, n.client(), int32(n.shared.nodeID()))).ListenerErrors
+		return must.Get(requestReport(t, n.client(), int32(n.shared.nodeID())))(t).ListenerErrors
 	}
 	if got := reported(); len(got) != 2 || !strings.Contains(got[0], "BUSY") || !strings.Contains(got[1], "TLS") {
 		t.Errorf("the broker reports the errors %q", got)

@@ -188,7 +188,7 @@ func TestPprofSamplesLocksOnlyDuringARequest(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	requests.Go(func() {
-		req := must.Get(http.NewRequestWithContext(ctx, http.MethodGet, url+"mutex?seconds=200", nil))
+		req := must.Get(http.NewRequestWithContext(ctx, http.MethodGet, url+"mutex?seconds=200", nil))(t)
 		if resp, err := http.DefaultClient.Do(req); err == nil {
 			_ = resp.Body.Close()
 		}

@@ -112,20 +112,21 @@ type virtualConn struct {
 }
 
 func dialVirtualNode(v *virtualNode, clientID string) *virtualConn {
-	conn := must.Get(v.cfg.Dial(v.t.Context(), "tcp", v.node.shared.static.Broker.AdvertisedListeners[0].Address()))
+	conn := must.Get(v.cfg.Dial(v.t.Context(), "tcp",
+		v.node.shared.static.Broker.AdvertisedListeners[0].Address()))(v.t)
 	v.t.Cleanup(func() { _ = conn.Close() })
 	return &virtualConn{v.t, conn, kmsg.NewRequestFormatter(kmsg.FormatterClientID(clientID))}
 }
 
 func (c *virtualConn) send(req kmsg.Request) {
-	must.Get(c.conn.Write(c.formatter.AppendRequest(nil, req, 0)))
+	must.Get(c.conn.Write(c.formatter.AppendRequest(nil, req, 0)))(c.t)
 }
 
 func (c *virtualConn) receive(req kmsg.Request) kmsg.Response {
 	var header struct{ Size, CorrelationID int32 }
 	must.OK(c.t, binary.Read(c.conn, binary.BigEndian, &header))
 	body := make([]byte, header.Size-4)
-	must.Get(io.ReadFull(c.conn, body))
+	must.Get(io.ReadFull(c.conn, body))(c.t)
 	resp := req.ResponseKind()
 	if resp.IsFlexible() {
 		body = body[1:] // Skip the empty tagged fields of the header.

@@ -57,7 +57,8 @@ func (s *site) mirror(source *site) {
 }
 
 func (s *site) status() *mirrortag.Mirror {
-	return must.Get(s.admin.DescribeMirror(s.t.Context(), mirrortag.DescribeArgs{Selection: east, Partitions: true}))
+	return must.Get(s.admin.DescribeMirror(s.t.Context(),
+		mirrortag.DescribeArgs{Selection: east, Partitions: true}))(s.t)
 }
 
 // await waits until the last partition of a topic satisfies a condition.
@@ -97,11 +98,11 @@ func (s *site) awaitProblem(text string) {
 
 func (s *site) failover(topics ...string) *admin.MirrorReport {
 	selection := mirrortag.Selection{Mirror: east.Mirror, Topics: topics}
-	return must.Get(s.admin.FailoverMirror(s.t.Context(), admin.StopMirrorRequest{Selection: selection}))
+	return must.Get(s.admin.FailoverMirror(s.t.Context(), admin.StopMirrorRequest{Selection: selection}))(s.t)
 }
 
 func call[Args any](s *site, method storetag.Method[Args, struct{}], args Args) {
-	must.Get(method.ResultOf(must.Get(s.Client().Request(s.t.Context(), method.NewRequest(args)))))
+	must.Get(method.ResultOf(must.Get(s.Client().Request(s.t.Context(), method.NewRequest(args)))(s.t)))(s.t)
 }
 
 func (s *site) freeze(topics ...string) {
@@ -121,7 +122,8 @@ func (v *savedValues) Save(r *kgo.Record, _ bool) error {
 func (s *site) follow(source *site, wantSaved ...string) {
 	s.t.Helper()
 	var saved savedValues
-	plan := must.Get(s.admin.PlanFailback(s.t.Context(), admin.FailbackRequest{Selection: east, Spec: source.spec()}))
+	plan := must.Get(s.admin.PlanFailback(s.t.Context(),
+		admin.FailbackRequest{Selection: east, Spec: source.spec()}))(s.t)
 	must.OK(s.t, s.admin.Failback(s.t.Context(), plan, &saved))
 	if !slices.Equal(saved, wantSaved) {
 		s.t.Fatalf("saved %q, want %q", saved, wantSaved)
@@ -173,7 +175,7 @@ func TestGroupContinuesAfterFailover(t *testing.T) {
 	source, standby := startSite(t, 1), startSite(t, 3)
 	source.CreateTopic("a", 1)
 	source.Produce("a", "0", "1", "2")
-	must.Get(source.kadm.DeleteRecords(t.Context(), offsetInA(1))) // The log now starts inside a batch.
+	must.Get(source.kadm.DeleteRecords(t.Context(), offsetInA(1)))(t) // The log now starts inside a batch.
 	source.commit("g", 2)
 	source.commit("beyond", 99)
 	standby.mirror(source)
@@ -202,21 +204,21 @@ func TestMirroredTopicFollowsOnlyTheSource(t *testing.T) {
 	}
 	for name, err := range map[string]error{
 		"produce":        send(t, standby.Client(), "a", "x"),
-		"delete records": must.Get(standby.kadm.DeleteRecords(ctx, offsetInA(0))).Error(),
-		"add partitions": must.Get(standby.kadm.CreatePartitions(ctx, 1, "a")).Error(),
-		"alter configs":  must.Get(standby.kadm.AlterTopicConfigs(ctx, set, "a"))[0].Err,
+		"delete records": must.Get(standby.kadm.DeleteRecords(ctx, offsetInA(0)))(t).Error(),
+		"add partitions": must.Get(standby.kadm.CreatePartitions(ctx, 1, "a"))(t).Error(),
+		"alter configs":  must.Get(standby.kadm.AlterTopicConfigs(ctx, set, "a"))(t)[0].Err,
 		"delete mirror":  standby.admin.DeleteMirror(ctx, east.Mirror),
 	} {
 		if !errors.Is(err, kerr.PolicyViolation) {
 			t.Errorf("%s: got %v, want POLICY_VIOLATION", name, err)
 		}
 	}
-	must.Get(source.kadm.CreatePartitions(ctx, 1, "a"))
-	must.Get(source.kadm.AlterTopicConfigs(ctx, set, "a"))
+	must.Get(source.kadm.CreatePartitions(ctx, 1, "a"))(t)
+	must.Get(source.kadm.AlterTopicConfigs(ctx, set, "a"))(t)
 	standby.await("a", "the partition is added", func(p mirrortag.Partition) bool { return p.Partition == 1 })
 	must.Eventually(t, "the settings follow, including the source's default retention", func() bool {
 		got := map[string]string{}
-		for _, c := range must.Get(standby.kadm.DescribeTopicConfigs(ctx, "a"))[0].Configs {
+		for _, c := range must.Get(standby.kadm.DescribeTopicConfigs(ctx, "a"))(t)[0].Configs {
 			got[c.Key] = c.MaybeValue()
 		}
 		return got["retention.ms"] == "-1" && got["max.message.bytes"] == "5000" && got["segment.ms"] != "5000"
@@ -267,7 +269,7 @@ func TestRecreatedTopicHaltsThePartition(t *testing.T) {
 	source.Produce("a", "old")
 	standby.mirror(source)
 	standby.awaitEnd("a", 1)
-	must.Get(source.kadm.DeleteTopic(t.Context(), "a"))
+	must.Get(source.kadm.DeleteTopic(t.Context(), "a"))(t)
 	standby.awaitHalt(mirrortag.Deleted)
 	source.CreateTopic("a", 1)
 	must.OK(t, send(t, source.Client(), "a", "new"))
@@ -313,7 +315,7 @@ func TestSkippedRecordsAreCounted(t *testing.T) {
 	standby.Broker(1).Stop()
 	source.Produce("a", "1", "2")
 	source.Produce("a", "3")
-	must.Get(source.kadm.DeleteRecords(t.Context(), offsetInA(3)))
+	must.Get(source.kadm.DeleteRecords(t.Context(), offsetInA(3)))(t)
 	standby.Broker(1).Start()
 	standby.await("a", "the gap is counted", func(p mirrortag.Partition) bool { return p.Skipped == 2 && p.End == 4 })
 }
@@ -377,7 +379,8 @@ func TestOffsetsFollowResetsButKeepLocalProgress(t *testing.T) {
 	standby.commit("g", 3)
 	standby.awaitProblem("has also consumed in this cluster")
 	standby.awaitOffset("g", 3)
-	report := must.Get(standby.admin.PromoteMirror(t.Context(), admin.StopMirrorRequest{Selection: east, DryRun: true}))
+	report := must.Get(standby.admin.PromoteMirror(t.Context(),
+		admin.StopMirrorRequest{Selection: east, DryRun: true}))(t)
 	if len(report.Readiness.Consumers) != 1 {
 		t.Errorf("a promotion ignores that the offsets differ: %+v", report.Readiness)
 	}
@@ -396,12 +399,12 @@ func TestPromotionWaitsForProducers(t *testing.T) {
 		}
 		sent <- n
 	}()
-	report := must.Get(standby.admin.PromoteMirror(ctx, admin.StopMirrorRequest{Selection: east, DryRun: true}))
+	report := must.Get(standby.admin.PromoteMirror(ctx, admin.StopMirrorRequest{Selection: east, DryRun: true}))(t)
 	if got := fmt.Sprint(report.Readiness.Waiting); !strings.Contains(got, "still receives records") {
 		t.Errorf("the promotion waits for %s", got)
 	}
 	stop()
-	report = must.Get(standby.admin.PromoteMirror(t.Context(), admin.StopMirrorRequest{Selection: east}))
+	report = must.Get(standby.admin.PromoteMirror(t.Context(), admin.StopMirrorRequest{Selection: east}))(t)
 	if got, want := report.Topics[0].Partitions[0].End, int64(<-sent); got != want {
 		t.Errorf("promoted at offset %d, want %d", got, want)
 	}
@@ -448,7 +451,7 @@ func TestTruncationWaitsForAllReplicas(t *testing.T) {
 	source.Broker(3).Stop()
 	source.mirror(standby)
 	source.freeze("a")
-	plan := must.Get(source.admin.PlanFailback(t.Context(), admin.FailbackRequest{Selection: east}))
+	plan := must.Get(source.admin.PlanFailback(t.Context(), admin.FailbackRequest{Selection: east}))(t)
 	call(source, mirrortag.Resume, mirrortag.ResumeArgs{Mirror: east.Mirror, Topics: plan.Topics})
 	source.await("a", "the failback waits", func(p mirrortag.Partition) bool {
 		return strings.Contains(p.Error, "broker 3")
@@ -470,7 +473,7 @@ func TestPromotedTopicIsNotMirroredAgainInEitherDirection(t *testing.T) {
 		t.Error("the only writable copy of a topic can become a mirror without --force")
 	}
 	source.failover("a")
-	must.Get(standby.kadm.DeleteTopic(t.Context(), "a"))
+	must.Get(standby.kadm.DeleteTopic(t.Context(), "a"))(t)
 	source.CreateTopic("c", 1)
 	standby.awaitEnd("c", 0)
 	if topics := standby.status().Topics; topics[0].Name == "a" {
@@ -489,7 +492,7 @@ func TestShareGroupThatABackoffHoldsBackIsReported(t *testing.T) {
 				{Name: "share.auto.offset.reset", Value: new("earliest")},
 			},
 		}},
-	}))
+	}))(t)
 	const total = 6000
 	source.Produce("a", slices.Repeat([]string{"job"}, total)...)
 	member := source.Client(kgo.ShareGroup("q"), kgo.ConsumeTopics("a"))
@@ -521,7 +524,7 @@ func TestShareGroupKeepsItsOffsetAndSettings(t *testing.T) {
 				ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "q",
 				Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Op: op, Value: &value}},
 			}},
-		}))
+		}))(t)
 	}
 	alter(kmsg.IncrementalAlterConfigOpSet, key, "read_committed")
 	standby.mirror(source)
@@ -534,7 +537,7 @@ func TestShareGroupKeepsItsOffsetAndSettings(t *testing.T) {
 		req := kmsg.DescribeConfigsRequest{Resources: []kmsg.DescribeConfigsRequestResource{
 			{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "q", ConfigNames: []string{key}},
 		}}
-		return *must.Get(req.RequestWith(t.Context(), standby.Client())).Resources[0].Configs[0].Value
+		return *must.Get(req.RequestWith(t.Context(), standby.Client()))(t).Resources[0].Configs[0].Value
 	}
 	must.Eventually(t, "the setting is copied", func() bool { return isolation() == "read_committed" })
 
@@ -569,7 +572,7 @@ func TestCommitFromBeforeAFailbackIsReplaced(t *testing.T) {
 	for _, stale := range []int64{1, 2} {
 		source.commit("g", stale)
 		must.Eventually(t, "the source's offset returns", func() bool {
-			got := must.Get(source.kadm.FetchOffsets(t.Context(), "g"))["a"][0]
+			got := must.Get(source.kadm.FetchOffsets(t.Context(), "g"))(t)["a"][0]
 			return got.At == want.At && got.LeaderEpoch == want.LeaderEpoch && got.Metadata == want.Metadata
 		})
 	}
@@ -607,5 +610,5 @@ func TestCopyOfAQueueIgnoresTheDisklessDefault(t *testing.T) {
 	standby.mirror(source)
 	standby.awaitEnd("a", 0)
 	standby.failover()
-	must.Get(standby.admin.EnableDelays(t.Context(), "a"))
+	must.Get(standby.admin.EnableDelays(t.Context(), "a"))(t)
 }

@@ -18,7 +18,7 @@ func TestQuotaInSourceMakesLagUnknown(t *testing.T) {
 	must.OK(t, must.Get(source.kadm.AlterClientQuotas(t.Context(), []kadm.AlterClientQuotaEntry{{
 		Entity: kadm.ClientQuotaEntity{{Type: "client-id", Name: new("moldau-mirror-east")}},
 		Ops:    []kadm.AlterClientQuotaOp{{Key: "consumer_byte_rate", Value: 1000}},
-	}}))[0].Err)
+	}}))(t)[0].Err)
 	var written int64
 	standby.await("a", "the mirror reports the quota", func(p mirrortag.Partition) bool {
 		if p.End == written { // The quota allows one such record in ten seconds.

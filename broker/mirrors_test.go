@@ -46,7 +46,7 @@ func (m *testMirror) await(end int64, halt mirrortag.Halt) {
 	m.t.Helper()
 	args := mirrortag.DescribeArgs{Selection: m.Selection, Partitions: true}
 	must.Eventually(m.t, fmt.Sprintf("the copy ends at %d with the halt %q", end, halt), func() error {
-		got := must.Get(m.DescribeMirror(m.t.Context(), args))
+		got := must.Get(m.DescribeMirror(m.t.Context(), args))(m.t)
 		for _, t := range got.Topics {
 			if t.Name == "orders" && t.Partitions[0].End == end && t.Partitions[0].Halt == halt {
 				return nil
@@ -66,7 +66,7 @@ func (m *testMirror) Save(*kgo.Record, bool) error {
 func (m *testMirror) failback(force bool, wantSaved int) {
 	m.t.Helper()
 	request := admin.FailbackRequest{Selection: m.Selection, Spec: &m.spec, Force: force}
-	must.OK(m.t, m.Failback(m.t.Context(), must.Get(m.PlanFailback(m.t.Context(), request)), m))
+	must.OK(m.t, m.Failback(m.t.Context(), must.Get(m.PlanFailback(m.t.Context(), request))(m.t), m))
 	if m.saved != wantSaved {
 		m.t.Errorf("saved %d records, want %d", m.saved, wantSaved)
 	}
@@ -121,7 +121,7 @@ func TestPromotionWaitsForAPreparedTransaction(t *testing.T) {
 	prepareOrder(t, source)
 	m := startTestMirror(startNode(t), source)
 	m.await(1, "")
-	report := must.Get(m.PromoteMirror(t.Context(), admin.StopMirrorRequest{Selection: m.Selection, DryRun: true}))
+	report := must.Get(m.PromoteMirror(t.Context(), admin.StopMirrorRequest{Selection: m.Selection, DryRun: true}))(t)
 	if got := fmt.Sprint(report.Readiness.Waiting); !strings.Contains(got, "two-phase commit") {
 		t.Errorf("the promotion waits for %s", got)
 	}
@@ -138,7 +138,7 @@ func TestDisklessTopicFailsOverAndBack(t *testing.T) {
 			east.produce("orders", 0, 3)
 			m := startTestMirror(west, east)
 			m.await(3, "")
-			must.Get(m.FailoverMirror(t.Context(), admin.StopMirrorRequest{Selection: m.Selection}))
+			must.Get(m.FailoverMirror(t.Context(), admin.StopMirrorRequest{Selection: m.Selection}))(t)
 			east.produce("orders", 100, 2)
 			west.produce("orders", 3, 4)
 			if first, _ := west.firstLog("orders").FirstReference(); first != 3 {
@@ -160,7 +160,7 @@ func TestMirrorWithoutAStoreCopiesADisklessTopicAndRefusesReferences(t *testing.
 	startTestMirror(standby, source).await(3, "")
 	checkContiguous(t, "orders", standby.consume("orders", 3), 3)
 
-	r := must.Get(standby.broker.replicas.Replica(kafka.TopicPartition{Topic: "orders"}))
+	r := must.Get(standby.broker.replicas.Replica(kafka.TopicPartition{Topic: "orders"}))(t)
 	_, epoch, _ := r.Leadership()
 	b := record.NewBuilder(record.NewOptions(3))
 	b.Append(1, nil, nil)

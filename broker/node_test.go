@@ -115,9 +115,7 @@ func (n *testNode) admin() *kadm.Client { return kadm.NewClient(n.client()) }
 
 func (n *testNode) createTopic(topic string, partitions int32, configs map[string]*string) {
 	n.t.Helper()
-	if _, err := n.admin().CreateTopic(n.t.Context(), partitions, 1, configs, topic); err != nil {
-		n.t.Fatal(err)
-	}
+	createTopic(n.t, n.client(), topic, partitions, 1, configs)
 }
 
 // produce writes count records with the values "topic/i", starting at i = from, and waits for their acknowledgements.

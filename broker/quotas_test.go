@@ -182,7 +182,7 @@ func TestRequestQuotaExemptsApiVersionsOnlyForHandshakesAndFollowers(t *testing.
 	metadata.Version = 9
 	_, _ = follower.Write(frameOf(metadata, 1))
 	resp := metadata.ResponseKind().(*kmsg.MetadataResponse)
-	_, err = protocol.DecodeResponse(resp, must.Get(readFrame(follower)))
+	_, err = protocol.DecodeResponse(resp, must.Get(readFrame(follower))(t))
 	if err != nil || resp.ThrottleMillis == 0 {
 		t.Errorf("a client that has fetched as a follower escapes its quota (error %v)", err)
 	}

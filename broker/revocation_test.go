@@ -88,9 +88,7 @@ func TestCredentialChangesApplyAcrossCluster(t *testing.T) {
 	c := startSCRAMCluster(t)
 	client := c.client(kgo.SASL(scramAs("admin")))
 	admin, remote := kadm.NewClient(client), c.nodes[1]
-	if _, err := admin.CreateTopic(t.Context(), 1, 2, nil, "t"); err != nil {
-		t.Fatal(err)
-	}
+	createTopic(t, client, "t", 1, 2, nil)
 	replicate := func(t *testing.T) {
 		if err := client.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr(); err != nil {
 			t.Fatal(err)

@@ -88,13 +88,13 @@ func (c *rackCluster) wantOnlyNearReads() {
 // fetchNear sends a Fetch request to the follower.
 func (c *rackCluster) fetchNear(cl *kgo.Client, offset int64) kmsg.FetchResponseTopicPartition {
 	req := c.nodes[c.near].newEventsFetch(offset)
-	return must.Get(req.RequestWith(c.ctx, cl.Broker(c.near+1))).Topics[0].Partitions[0]
+	return must.Get(req.RequestWith(c.ctx, cl.Broker(c.near+1)))(c.t).Topics[0].Partitions[0]
 }
 
 func TestFollowerServesTheClientsOfItsRack(t *testing.T) {
 	c := newRackCluster(t).run()
 	admin := kadm.NewClient(c.routed())
-	got := must.Get(admin.ListTopics(c.ctx, "events"))["events"].Partitions[0]
+	got := must.Get(admin.ListTopics(c.ctx, "events"))(t)["events"].Partitions[0]
 	if int(got.Leader) != c.near+1 {
 		t.Fatalf("the client sees the leader %d, want %d", got.Leader, c.near+1)
 	}
@@ -105,20 +105,21 @@ func TestFollowerServesTheClientsOfItsRack(t *testing.T) {
 	c.wantKeys(c.client(events, kgo.Rack(fmt.Sprint("rack-", c.near))), "abc")
 	old := c.routed(events, kgo.Rack(fmt.Sprint("rack-", c.near)), kgo.SoftwareNameAndVersion("librdkafka", "2.6.1"))
 	c.wantKeys(old, "abc")
-	if p := must.Get(kadm.NewClient(old).ListTopics(c.ctx))["events"].Partitions[0]; int(p.Leader) != c.leader+1 {
+	if p := must.Get(kadm.NewClient(old).ListTopics(c.ctx))(t)["events"].Partitions[0]; int(p.Leader) != c.leader+1 {
 		t.Errorf("librdkafka 2.6.1 sees the leader %d, want %d", p.Leader, c.leader+1)
 	}
 	c.wantOnlyNearReads()
 
 	var epochs kadm.OffsetForLeaderEpochRequest
 	epochs.Add("events", 0, got.LeaderEpoch)
-	if end := must.Get(admin.OffsetForLeaderEpoch(c.ctx, epochs))["events"][0]; end.Err != nil || end.EndOffset != 3 {
+	end := must.Get(admin.OffsetForLeaderEpoch(c.ctx, epochs))(t)["events"][0]
+	if end.Err != nil || end.EndOffset != 3 {
 		t.Errorf("OffsetForLeaderEpoch returned %+v", end)
 	}
 	var below kadm.Offsets
 	below.AddOffset("events", 0, 2, -1)
-	must.OK(t, must.Get(admin.DeleteRecords(c.ctx, below)).Error())
-	if first := must.Get(admin.ListOffsetsAfterMilli(c.ctx, 1, "events"))["events"][0]; first.Offset != 2 {
+	must.OK(t, must.Get(admin.DeleteRecords(c.ctx, below))(t).Error())
+	if first := must.Get(admin.ListOffsetsAfterMilli(c.ctx, 1, "events"))(t)["events"][0]; first.Offset != 2 {
 		t.Errorf("the lookup by time returned %+v", first)
 	}
 	for _, offset := range []int64{1, 4} {
@@ -146,12 +147,12 @@ func TestTransactionsWorkThroughAFollower(t *testing.T) {
 	produceBatches(t, producer, "y")
 	produceBatches(t, c.routed(), "d")
 	admin, partitions := kadm.NewClient(c.routed()), kadm.TopicsSet{"events": {0: {}}}
-	for _, p := range must.Get(admin.DescribeProducers(c.ctx, partitions)).SortedProducers() {
+	for _, p := range must.Get(admin.DescribeProducers(c.ctx, partitions))(t).SortedProducers() {
 		if p.CurrentTxnStartOffset >= 0 {
 			must.Get(admin.WriteTxnMarkers(c.ctx, kadm.TxnMarkers{
 				ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch, CoordinatorEpoch: p.CoordinatorEpoch,
 				Topics: partitions,
-			})).EachPartition(func(r kadm.TxnMarkersPartitionResponse) { must.OK(t, r.Err) })
+			}))(t).EachPartition(func(r kadm.TxnMarkersPartitionResponse) { must.OK(t, r.Err) })
 		}
 	}
 	c.wantKeys(c.routed(kgo.ConsumeTopics("events"), kgo.FetchIsolationLevel(kgo.ReadCommitted())), "abcd")
@@ -174,7 +175,7 @@ func TestRoutedClientsSurviveABrokerFailure(t *testing.T) {
 			if role == "leader" {
 				stale := c.nodes[c.near].newEventsFetch(0)
 				stale.Topics[0].Partitions[0].CurrentLeaderEpoch = 0
-				got := must.Get(stale.RequestWith(c.ctx, producer.Broker(c.near+1))).Topics[0].Partitions[0]
+				got := must.Get(stale.RequestWith(c.ctx, producer.Broker(c.near+1)))(t).Topics[0].Partitions[0]
 				if int(got.CurrentLeader.LeaderID) != c.near+1 {
 					t.Errorf("the leader hint is %+v, want node %d", got.CurrentLeader, c.near+1)
 				}
@@ -225,7 +226,8 @@ func TestShareConsumerWithARackGetsTheRealLeader(t *testing.T) {
 	for id := 1; id <= 3; id++ {
 		must.Eventually(t, "the broker names the real leader", func() bool {
 			req := &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("events")}}}
-			return int(must.Get(req.RequestWith(c.ctx, worker.Broker(id))).Topics[0].Partitions[0].Leader) == c.leader+1
+			resp := must.Get(req.RequestWith(c.ctx, worker.Broker(id)))(t)
+			return int(resp.Topics[0].Partitions[0].Leader) == c.leader+1
 		})
 	}
 }

@@ -61,7 +61,7 @@ func TestOnlyNodesAndServicesCanWorkForAUser(t *testing.T) {
 	}
 
 	forAlice := client.WorkFor("test", workFor("User:alice"))
-	must.Get(kadm.NewClient(n.client(loginAs("root"), forAlice)).CreateTopic(t.Context(), 1, 1, nil, "t"))
+	must.Get(kadm.NewClient(n.client(loginAs("root"), forAlice)).CreateTopic(t.Context(), 1, 1, nil, "t"))(t)
 	awaitAuditLine(t, controllerAudit, "change User:alice User:root 127.0.0.1 2001:db8::1 CreateTopics topic t")
 	n.produce("t", 0, 1, loginAs("root"), client.WorkFor("test", workFor("User:hidden")))
 	awaitAuditLine(t, brokerAudit, "allowed User:hidden User:root 127.0.0.1 2001:db8::1 Produce t")
@@ -90,7 +90,7 @@ func TestWithoutACLsOnlyNodesCanWorkForAUser(t *testing.T) {
 			for user, origin := range map[string]string{
 				"alice": "User:alice 127.0.0.1", "root": "User:bob User:root 127.0.0.1 10.0.0.9",
 			} {
-				must.Get(kadm.NewClient(n.client(loginAs(user), forBob)).CreateTopic(t.Context(), 1, 1, nil, user))
+				must.Get(kadm.NewClient(n.client(loginAs(user), forBob)).CreateTopic(t.Context(), 1, 1, nil, user))(t)
 				awaitAuditLine(t, file, "change "+origin+" CreateTopics topic "+user)
 			}
 		})
@@ -145,7 +145,7 @@ func setName(v reflect.Value, i int) {
 func TestDeniedListsCostLittleMoreThanDecoding(t *testing.T) {
 	const elements, maxAllocationsPerElement = 2000, 20
 	n := startNodeOnDisk(t, securedSettings("moldau.audit.file="+filepath.Join(t.TempDir(), "audit"))...)
-	offered := must.Get(kmsg.NewPtrApiVersionsRequest().RequestWith(t.Context(), n.client(loginAs("alice"))))
+	offered := must.Get(kmsg.NewPtrApiVersionsRequest().RequestWith(t.Context(), n.client(loginAs("alice"))))(t)
 	for _, api := range offered.ApiKeys {
 		for _, version := range []int16{api.MinVersion, api.MaxVersion} {
 			fields := reflect.TypeOf(kmsg.RequestForKey(api.ApiKey)).Elem()
@@ -161,10 +161,10 @@ func TestDeniedListsCostLittleMoreThanDecoding(t *testing.T) {
 				fillList(reflect.ValueOf(req).Elem().Field(i), elements)
 				conn, frame := n.dial("PLAINTEXT"), frameOf(req, 1)
 				must.Get(sasl.Login(t.Context(), plain.Auth{User: "alice", Pass: "hush-alice"}.AsMechanism(), "",
-					roundTripperOn(conn)))
+					roundTripperOn(conn)))(t)
 				var before, after runtime.MemStats
 				runtime.ReadMemStats(&before)
-				must.Get(conn.Write(frame))
+				must.Get(conn.Write(frame))(t)
 				_, _ = readFrame(conn) // The broker closes the connection after some invalid requests.
 				runtime.ReadMemStats(&after)
 				conn.Close()
@@ -181,7 +181,7 @@ func TestLongErrorMessageIsTruncatedInResponse(t *testing.T) {
 	t.Parallel()
 	req := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest()
 	req.Users = []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: strings.Repeat("x", 1<<15-1)}}
-	resp := must.Get(req.RequestWith(t.Context(), startNode(t).client()))
+	resp := must.Get(req.RequestWith(t.Context(), startNode(t).client()))(t)
 	if size := len(*resp.Results[0].ErrorMessage); size >= 1<<15 {
 		t.Errorf("the message has %d bytes", size)
 	}

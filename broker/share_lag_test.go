@@ -100,7 +100,7 @@ func TestRestoreKeepsBackoffAndProgressOfShareGroup(t *testing.T) {
 				{Name: "moldau.share.record.max.age.ms", Value: new("3600000")},
 			},
 		}},
-	}))
+	}))(t)
 	old.createTopic("jobs", 1, map[string]*string{"remote.storage.enable": new("true")})
 	produce := func(n int, age time.Duration) {
 		client := old.client()

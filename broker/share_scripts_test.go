@@ -391,5 +391,5 @@ func (f *shareFixture) adminStep(step string, words []string) string {
 		req := &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{r}}
 		return failure(f.request(req).(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorCode)
 	}
-	panic(step)
+	return "unknown step " + step
 }

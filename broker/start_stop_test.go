@@ -92,7 +92,7 @@ func (f startFailure) check(n *testNode, disk *faultfs.FS) {
 
 // A failed start must leave no goroutine, lock or port behind, so that the next start succeeds.
 func TestFailedStartReleasesResources(t *testing.T) {
-	occupied := must.Get(net.Listen("tcp", "localhost:0"))
+	occupied := must.Get(net.Listen("tcp", "localhost:0"))(t)
 	defer occupied.Close()
 	for name, failure := range startFailures(occupied.Addr().String()) {
 		t.Run(name, func(t *testing.T) {
@@ -110,7 +110,7 @@ func TestFailedStartReleasesResources(t *testing.T) {
 
 func TestFailedStartEndsPromptly(t *testing.T) {
 	// The HTTP listener always uses a real socket, so the address is occupied on both networks.
-	l := must.Get(net.Listen("tcp", "127.0.0.1:0"))
+	l := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
 	defer l.Close()
 	occupied := l.Addr().String()
 	for name, failure := range startFailures(occupied) {
@@ -120,7 +120,7 @@ func TestFailedStartEndsPromptly(t *testing.T) {
 				disk := faultfs.New(memfs.New())
 				n := prepareNodeOn(t, disk)
 				n.useVirtualNetwork()
-				defer must.Get(n.cfg.Listen(t.Context(), "tcp", occupied)).Close()
+				defer must.Get(n.cfg.Listen(t.Context(), "tcp", occupied))(t).Close()
 				began := time.Now()
 				failure.check(n, disk)
 				if took := time.Since(began); took > 5*time.Second {

@@ -52,10 +52,10 @@ func checkTopicRules(t *testing.T, n *testNode, auditFile string) {
 	asRoot := n.client(loginAs("alice"), client.WorkFor("test", usertag.User{Principal: "User:root"}))
 	admin := kadm.NewClient(root)
 	must.Get(admin.CreateACLs(ctx, kadm.NewACLs().Allow("User:alice").Topics("*").Operations(kadm.OpCreate).
-		ResourcePatternType(kadm.ACLPatternLiteral)))
+		ResourcePatternType(kadm.ACLPatternLiteral)))(t)
 	must.OK(t, must.Get(admin.AlterBrokerConfigs(ctx, []kadm.AlterConfig{
 		{Name: "moldau.topic.rule.team", Value: new("if principal is User:alice then name is a-*")},
-	}))[0].Err)
+	}))(t)[0].Err)
 	create := func(cl *kgo.Client, topic string) error {
 		return client.CreateTopic(ctx, cl, client.TopicSpec{Name: topic, Partitions: 1, Replicas: 1})
 	}
@@ -67,7 +67,7 @@ func checkTopicRules(t *testing.T, n *testNode, auditFile string) {
 	for i, err := range []error{
 		create(alice, "b-2"), create(asRoot, "b-2"), create(forAlice, "b-3"),
 		create(root, "forbidden"), create(alice, "_moldau-sql-mine"),
-		must.Get(kadm.NewClient(alice).ValidateCreateTopics(ctx, 1, 1, nil, "dry")).Error(),
+		must.Get(kadm.NewClient(alice).ValidateCreateTopics(ctx, 1, 1, nil, "dry"))(t).Error(),
 	} {
 		if !errors.Is(err, kerr.PolicyViolation) {
 			t.Errorf("request %d: got %v, want POLICY_VIOLATION", i, err)
@@ -78,6 +78,6 @@ func checkTopicRules(t *testing.T, n *testNode, auditFile string) {
 
 	must.Get((&kmsg.MetadataRequest{
 		Topics: []kmsg.MetadataRequestTopic{{Topic: new("_automatic")}}, AllowAutoTopicCreation: true,
-	}).RequestWith(ctx, root))
+	}).RequestWith(ctx, root))(t)
 	awaitAuditLine(t, auditFile, "denied User:root 127.0.0.1 CreateTopics _automatic")
 }

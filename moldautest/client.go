@@ -159,18 +159,32 @@ func createTopic(ctx context.Context, cl *kgo.Client, t topic) error {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Topics = append(req.Topics, create)
 	req.TimeoutMillis = int32(operationTimeout / time.Millisecond)
-	resp, err := req.RequestWith(ctx, cl)
-	if err != nil {
+
+	// On a busy machine, the controllers can hold an election during the request. The broker then sends the request
+	// again, and may get TOPIC_ALREADY_EXISTS for its own topic. A dry run shows whether the topic existed before.
+	req.ValidateOnly = true
+	if err := sendCreateTopic(ctx, cl, req); err != nil {
 		return fail(err)
 	}
-	created := resp.Topics[0]
-	if err := kerr.ErrorForCode(created.ErrorCode); err != nil {
-		if created.ErrorMessage != nil {
-			err = fmt.Errorf("%w: %s", err, *created.ErrorMessage)
-		}
+	req.ValidateOnly = false
+	if err := sendCreateTopic(ctx, cl, req); err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
 		return fail(err)
 	}
 	return nil
+}
+
+// sendCreateTopic sends a request with one topic, and returns the error of that topic.
+func sendCreateTopic(ctx context.Context, cl *kgo.Client, req *kmsg.CreateTopicsRequest) error {
+	resp, err := req.RequestWith(ctx, cl)
+	if err != nil {
+		return err
+	}
+	created := resp.Topics[0]
+	err = kerr.ErrorForCode(created.ErrorCode)
+	if err != nil && created.ErrorMessage != nil {
+		err = fmt.Errorf("%w: %s", err, *created.ErrorMessage)
+	}
+	return err
 }
 
 // metadataEntry returns the broker's entry for a Metadata response.

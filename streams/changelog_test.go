@@ -30,7 +30,7 @@ func testOpenWindowsOfOldInput(t *testing.T, isInherited bool) {
 		moldautest.WithTopic("in", 1), moldautest.WithLogger(slog.New(slog.DiscardHandler))), t}
 	if isInherited {
 		configs := map[string]*string{"cleanup.policy": new("compact,delete"), "retention.ms": new("86470000")}
-		must.Get(kadm.NewClient(b.Client()).CreateTopic(t.Context(), 1, 1, configs, changelog))
+		must.Get(kadm.NewClient(b.Client()).CreateTopic(t.Context(), 1, 1, configs, changelog))(t)
 		b.resetOffsets(cluster.ToLatest{}, "in")
 	}
 	topology, past := streams.New("app"), time.Now().AddDate(0, 0, -3)

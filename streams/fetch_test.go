@@ -18,10 +18,10 @@ import (
 // openReader returns a Reader, which fetches in the same way as an instance, and the ranges of a topic's partitions.
 func openReader(t *testing.T, b *moldautest.Broker, topic string) (*instance.Reader, map[int32]instance.Range) {
 	r := must.Get(instance.NewReader(t.Context(), &task.Topology{Plan: &plan.Plan{Application: "app"}},
-		[]kgo.Opt{kgo.SeedBrokers(b.Addrs()...), kgo.Dialer(b.DialContext)}, instance.Upstream{}))
+		[]kgo.Opt{kgo.SeedBrokers(b.Addrs()...), kgo.Dialer(b.DialContext)}, instance.Upstream{}))(t)
 	t.Cleanup(r.Close)
 	ranges := map[int32]instance.Range{}
-	for _, offsets := range must.Get(r.Ranges(topic)) {
+	for _, offsets := range must.Get(r.Ranges(topic))(t) {
 		ranges[offsets.Partition] = offsets
 	}
 	return r, ranges

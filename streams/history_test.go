@@ -58,7 +58,7 @@ func withLossyBroker(t *testing.T, topics ...string) lossyBroker {
 // stopSyncing makes losePower remove the records that a topic receives from now on.
 func (b lossyBroker) stopSyncing(topic string) {
 	never := []kadm.AlterConfig{{Name: "flush.messages", Value: new("1000000")}}
-	must.OK(b.t, must.Get(kadm.NewClient(b.Client()).AlterTopicConfigs(b.t.Context(), never, topic))[0].Err)
+	must.OK(b.t, must.Get(kadm.NewClient(b.Client()).AlterTopicConfigs(b.t.Context(), never, topic))(b.t)[0].Err)
 	b.Restart()
 }
 
@@ -97,19 +97,19 @@ func (b lossyBroker) restorePoint(store, id string) lossyBroker {
 }
 
 func (b lossyBroker) recreate(topic string) {
-	must.Get(kadm.NewClient(b.Client()).DeleteTopic(b.t.Context(), topic))
+	must.Get(kadm.NewClient(b.Client()).DeleteTopic(b.t.Context(), topic))(b.t)
 	b.CreateTopic(topic, 1)
 }
 
 func (b lossyBroker) committed() kadm.Offsets {
-	return must.Get(kadm.NewClient(b.Client()).FetchOffsets(kadm.RequireStable(b.t.Context()), "app")).Offsets()
+	return must.Get(kadm.NewClient(b.Client()).FetchOffsets(kadm.RequireStable(b.t.Context()), "app"))(b.t).Offsets()
 }
 
 // resetOffsets does what 'moldau groups reset' does.
 func (b lossyBroker) resetOffsets(target cluster.ResetTarget, topic string) {
 	admin := cluster.New(b.Client(), cluster.Options{})
 	request := cluster.ResetOffsetsRequest{Group: "app", Topics: map[string][]int32{topic: nil}, Target: target}
-	must.OK(b.t, admin.ResetOffsets(b.t.Context(), must.Get(admin.PlanResetOffsets(b.t.Context(), request))))
+	must.OK(b.t, admin.ResetOffsets(b.t.Context(), must.Get(admin.PlanResetOffsets(b.t.Context(), request))(b.t)))
 }
 
 // count sends a record, and waits until its key has the given count.
@@ -189,7 +189,7 @@ func TestRunningInstanceFollowsARestoreAndStoresItsPlanAgain(t *testing.T) {
 	address.Store(b.Addr())
 	c.count(b, r, "b", 1)
 	c.count(b, r, "a", 2)
-	if stored := must.Get(planstore.Read(t.Context(), b.Client(), "app")); len(stored.Subtopologies) != 2 {
+	if stored := must.Get(planstore.Read(t.Context(), b.Client(), "app"))(t); len(stored.Subtopologies) != 2 {
 		t.Errorf("the cluster has the plan\n%v", stored)
 	}
 }
@@ -215,7 +215,8 @@ func TestStandbyForgetsTheRecordsThatItsChangelogHasLost(t *testing.T) {
 func TestCheckpointWithoutLeaderEpochsIsContinued(t *testing.T) {
 	b, c, config := withLossyBroker(t, "events"), newCounter("counts"), streams.Config{StateDir: t.TempDir()}
 	c.countAndStop(b, config, "a", 1)
-	db := must.Get(state.Open(config.StateDir, state.Options{Memory: 8 << 20, Logger: slog.New(slog.DiscardHandler)}))
+	db := must.Get(state.Open(config.StateDir,
+		state.Options{Memory: 8 << 20, Logger: slog.New(slog.DiscardHandler)}))(t)
 	store := db.NewBuffer().Open(state.ID{Application: "app", Name: "counts"})
 	current := store.Checkpoint()
 	must.OK(t, store.Commit(state.Checkpoint{TopicID: current.TopicID, Offsets: current.Offsets, Time: current.Time}))
@@ -286,7 +287,7 @@ func TestTaskStaysStoppedIfItsStateDoesNotMatchItsOffsets(t *testing.T) {
 	t.Parallel()
 	for problem, damage := range map[string]func(b lossyBroker, earlier kadm.Offsets){
 		"no committed offsets": func(b lossyBroker, _ kadm.Offsets) {
-			must.Get(kadm.NewClient(b.Client()).DeleteGroup(b.t.Context(), "app"))
+			must.Get(kadm.NewClient(b.Client()).DeleteGroup(b.t.Context(), "app"))(t)
 		},
 		"offsets are older": func(b lossyBroker, earlier kadm.Offsets) {
 			must.OK(b.t, kadm.NewClient(b.Client()).CommitAllOffsets(b.t.Context(), "app", earlier))
@@ -377,7 +378,7 @@ func TestMarksInMetadataThatAnotherProgramHasRewrittenAreOutdated(t *testing.T) 
 	c.countAndStop(b, streams.Config{}, "a", 1)
 	offsets := b.committed()
 	offset := offsets["events"][0]
-	metadata := must.Get(base64.StdEncoding.DecodeString(offset.Metadata))
+	metadata := must.Get(base64.StdEncoding.DecodeString(offset.Metadata))(t)
 	metadata[12] += 4 // That release includes the four sections in the count of the counters.
 	offset.Metadata = base64.StdEncoding.EncodeToString(metadata)
 	offsets["events"][0] = offset
@@ -432,7 +433,7 @@ func TestWaitReturnsAlthoughAThreadIsBlocked(t *testing.T) {
 		})).Start(ctx, streams.Config{
 			Brokers: b.Addrs(), ClientOptions: []kgo.Opt{kgo.Dialer(b.DialContext)}, StateDir: t.TempDir(),
 			Logger: slog.New(slog.DiscardHandler),
-		}))
+		}))(t)
 		<-blocked
 		cancel()
 		wantError(t, in.Wait(), "has not stopped")

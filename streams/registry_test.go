@@ -56,8 +56,8 @@ func wantRecordFailure(t *testing.T, err error, text string) {
 
 func TestTopologyRegistersASubjectForEachTopic(t *testing.T) {
 	config := startRegistry(t)
-	client := must.Get(registry.New(config))
-	topology := streams.New("shop", streams.UseCodec(must.Get(registry.Avro[order](client, ""))))
+	client := must.Get(registry.New(config))(t)
+	topology := streams.New("shop", streams.UseCodec(must.Get(registry.Avro[order](client, ""))(t)))
 	streams.From[string, order](topology, "orders").ToTable("latest").To("latest-orders")
 	app := streamstest.Start(t, topology, 2)
 	app.Send("orders", "a", order{"a", 7})
@@ -81,24 +81,24 @@ func TestAvroReadsOlderAndNewerSchemas(t *testing.T) {
 	}
 	const fields = `{"type":"record","name":"Order","fields":[
 		{"name":"id","type":"string"},{"name":"total","type":"long"}`
-	client := must.Get(registry.New(startRegistry(t)))
-	older := must.Get(registry.Avro[order](client, fields+`]}`))
+	client := must.Get(registry.New(startRegistry(t)))(t)
+	older := must.Get(registry.Avro[order](client, fields+`]}`))(t)
 	newer := must.Get(registry.Avro[orderWithCurrency](client,
-		fields+`,{"name":"currency","type":"string","default":"EUR"}]}`))
+		fields+`,{"name":"currency","type":"string","default":"EUR"}]}`))(t)
 
-	data := must.Get(older.Encode(nil, ordersField, order{"a", 7}))
+	data := must.Get(older.Encode(nil, ordersField, order{"a", 7}))(t)
 	if want := "\x00\x00\x00\x00\x01" + "\x02a\x0e"; string(data) != want {
 		t.Errorf("got the bytes %q, want %q", data, want)
 	}
-	if got := must.Get(newer.Decode(ordersField, data)); got != (orderWithCurrency{"a", 7, "EUR"}) {
+	if got := must.Get(newer.Decode(ordersField, data))(t); got != (orderWithCurrency{"a", 7, "EUR"}) {
 		t.Errorf("the newer schema read %+v", got)
 	}
-	data = must.Get(newer.Encode(nil, ordersField, orderWithCurrency{"b", 8, "CZK"}))
-	if got := must.Get(older.Decode(ordersField, data)); got != (order{"b", 8}) {
+	data = must.Get(newer.Encode(nil, ordersField, orderWithCurrency{"b", 8, "CZK"}))(t)
+	if got := must.Get(older.Decode(ordersField, data))(t); got != (order{"b", 8}) {
 		t.Errorf("the older schema read %+v", got)
 	}
 
-	incompatible := must.Get(registry.Avro[string](client, `"string"`))
+	incompatible := must.Get(registry.Avro[string](client, `"string"`))(t)
 	_, err := incompatible.Decode(ordersField, data)
 	wantRecordFailure(t, err, "cannot read data of schema 2")
 	if _, err = incompatible.Encode(nil, ordersField, "x"); !errors.Is(err, streams.ErrUnavailable) {
@@ -112,26 +112,26 @@ func TestAvroReadsOlderAndNewerSchemas(t *testing.T) {
 
 func TestReadOnlyClientUsesOnlyRegisteredSchemas(t *testing.T) {
 	config := startRegistry(t)
-	registering := must.Get(registry.Avro[order](must.Get(registry.New(config)), ""))
+	registering := must.Get(registry.Avro[order](must.Get(registry.New(config))(t), ""))(t)
 	config.ReadOnly = true
-	readOnly := must.Get(registry.Avro[order](must.Get(registry.New(config)), ""))
+	readOnly := must.Get(registry.Avro[order](must.Get(registry.New(config))(t), ""))(t)
 	if _, err := readOnly.Encode(nil, ordersField, order{}); !errors.Is(err, streams.ErrUnavailable) {
 		t.Errorf("got %v before the registration, want ErrUnavailable", err)
 	}
-	want := must.Get(registering.Encode(nil, ordersField, order{}))
-	if diff := cmp.Diff(want, must.Get(readOnly.Encode(nil, ordersField, order{}))); diff != "" {
+	want := must.Get(registering.Encode(nil, ordersField, order{}))(t)
+	if diff := cmp.Diff(want, must.Get(readOnly.Encode(nil, ordersField, order{}))(t)); diff != "" {
 		t.Error(diff)
 	}
 }
 
 func TestProtobufWritesThePositionOfItsMessage(t *testing.T) {
-	codec := must.Get(registry.Protobuf[*wrapperspb.StringValue](must.Get(registry.New(startRegistry(t)))))
-	data := must.Get(codec.Encode(nil, ordersField, wrapperspb.String("a")))
+	codec := must.Get(registry.Protobuf[*wrapperspb.StringValue](must.Get(registry.New(startRegistry(t)))(t)))(t)
+	data := must.Get(codec.Encode(nil, ordersField, wrapperspb.String("a")))(t)
 	// StringValue is the eighth message of its file.
 	if want := "\x00\x00\x00\x00\x01" + "\x02\x0e" + "\x0a\x01a"; string(data) != want {
 		t.Errorf("got the bytes %q, want %q", data, want)
 	}
-	if got := must.Get(codec.Decode(ordersField, data)); got.GetValue() != "a" {
+	if got := must.Get(codec.Decode(ordersField, data))(t); got.GetValue() != "a" {
 		t.Errorf("got %v", got)
 	}
 }
@@ -140,36 +140,43 @@ func TestProtobufWritesThePositionOfItsMessage(t *testing.T) {
 type importingMessage struct{}
 
 func (importingMessage) ProtoReflect() protoreflect.Message {
+	file, _ := importingFile() // The test has checked the error.
+	return dynamicpb.NewMessage(file.Messages().Get(0))
+}
+
+func importingFile() (protoreflect.FileDescriptor, error) {
 	money := &descriptorpb.FileDescriptorProto{
 		Name: new("shop/money.proto"), MessageType: []*descriptorpb.DescriptorProto{{Name: new("Money")}},
 	}
-	files := must.Get(protodesc.NewFiles(&descriptorpb.FileDescriptorSet{
-		File: []*descriptorpb.FileDescriptorProto{money},
-	}))
+	files, err := protodesc.NewFiles(&descriptorpb.FileDescriptorSet{File: []*descriptorpb.FileDescriptorProto{money}})
+	if err != nil {
+		return nil, err
+	}
 	importer := proto.CloneOf(money)
 	importer.Name, importer.MessageType[0].Name = new("shop/order.proto"), new("Order")
 	importer.Dependency = []string{money.GetName()}
-	return dynamicpb.NewMessage(must.Get(protodesc.NewFile(importer, files)).Messages().Get(0))
+	return protodesc.NewFile(importer, files)
 }
 
 func TestProtobufImportsAreRegisteredAsReferences(t *testing.T) {
+	must.Get(importingFile())(t)
 	config := startRegistry(t)
-	codec := must.Get(registry.Protobuf[importingMessage](must.Get(registry.New(config))))
-	id, _, _ := schema.ReadID(must.Get(codec.Encode(nil, ordersField, importingMessage{})))
-	stored := must.Get(registryAPI(config).SchemaByID(t.Context(), id.String(), "orders-value"))
+	codec := must.Get(registry.Protobuf[importingMessage](must.Get(registry.New(config))(t)))(t)
+	id, _, _ := schema.ReadID(must.Get(codec.Encode(nil, ordersField, importingMessage{}))(t))
+	stored := must.Get(registryAPI(config).SchemaByID(t.Context(), id.String(), "orders-value"))(t)
 	if len(stored.Imports) != 1 || !strings.Contains(stored.Imports[0].Text, "message Money") {
 		t.Errorf("the registry has %+v", stored)
 	}
 }
 
 func TestJSONSchemaRejectsAnInvalidValue(t *testing.T) {
-	client := must.Get(registry.New(startRegistry(t)))
-	codec := must.Get(registry.JSONSchema[order](client, `{"properties":{"total":{"minimum":0}}}`))
-	data := must.Get(codec.Encode(nil, ordersField, order{"a", 7}))
+	client := must.Get(registry.New(startRegistry(t)))(t)
+	codec := must.Get(registry.JSONSchema[order](client, `{"properties":{"total":{"minimum":0}}}`))(t)
+	data := must.Get(codec.Encode(nil, ordersField, order{"a", 7}))(t)
 	if want := "\x00\x00\x00\x00\x01" + `{"id":"a","total":7}`; string(data) != want {
 		t.Errorf("got the bytes %q, want %q", data, want)
 	}
-	if got := must.Get(codec.Decode(ordersField, data)); got != (order{"a", 7}) {
+	if got := must.Get(codec.Decode(ordersField, data))(t); got != (order{"a", 7}) {
 		t.Errorf("got %+v", got)
 	}
 	_, err := codec.Encode(nil, ordersField, order{"a", -1})
@@ -178,8 +185,8 @@ func TestJSONSchemaRejectsAnInvalidValue(t *testing.T) {
 
 func TestAvroRejectsASchemaThatExpandsWithoutInput(t *testing.T) {
 	config := startRegistry(t)
-	client := must.Get(registry.New(config))
-	codec := must.Get(registry.Avro[order](client, ""))
+	client := must.Get(registry.New(config))(t)
+	codec := must.Get(registry.Avro[order](client, ""))(t)
 	exponential := `{"type":"record","name":"R0","fields":[]}`
 	for i := range 12 {
 		exponential = fmt.Sprintf(`{"type":"record","name":"R%d","fields":[
@@ -192,7 +199,7 @@ func TestAvroRejectsASchemaThatExpandsWithoutInput(t *testing.T) {
 	} {
 		text := `{"type":"record","name":"order","fields":[{"name":"id","type":"string"},
 			{"name":"total","type":"long"},{"name":"extra","type":` + c.extraField + `}]}`
-		id := must.Get(registryAPI(config).Register(t.Context(), fmt.Sprint("subject", i), "AVRO", text))
+		id := must.Get(registryAPI(config).Register(t.Context(), fmt.Sprint("subject", i), "AVRO", text))(t)
 		_, err := codec.Decode(ordersField, append(schema.AppendID(nil, id), "\x02a\x0e\x00"...))
 		if c.failure != "" {
 			wantRecordFailure(t, err, c.failure)
@@ -209,15 +216,15 @@ func TestSchemaIsRegisteredAgainAfterAnInstanceHasConnected(t *testing.T) {
 		fmt.Fprintf(w, `{"id": %d, "version": 1}`, id.Load())
 	}))
 	defer server.Close()
-	client := must.Get(registry.New(registry.Config{URL: server.URL}))
-	b, codec := moldautest.Start(t), must.Get(registry.Avro[int64](client, `"long"`))
+	client := must.Get(registry.New(registry.Config{URL: server.URL}))(t)
+	b, codec := moldautest.Start(t), must.Get(registry.Avro[int64](client, `"long"`))(t)
 	topology := streams.New("app")
 	streams.From[string, string](topology, "in").To("out")
 	for _, want := range []int32{7, 1_000_007} {
 		id.Store(want)
 		ctx, cancel := context.WithCancel(t.Context())
-		instance := must.Get(topology.Start(ctx, streams.Config{Brokers: b.Addrs(), StateDir: t.TempDir()}))
-		if got, _, _ := schema.ReadID(must.Get(codec.Encode(nil, ordersField, 1))); got.Number != want {
+		instance := must.Get(topology.Start(ctx, streams.Config{Brokers: b.Addrs(), StateDir: t.TempDir()}))(t)
+		if got, _, _ := schema.ReadID(must.Get(codec.Encode(nil, ordersField, 1))(t)); got.Number != want {
 			t.Errorf("got the ID %v, want %d", got, want)
 		}
 		cancel()

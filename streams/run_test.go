@@ -435,7 +435,7 @@ func TestNullKeyInAGlobalTableIsVisibleToAlerts(t *testing.T) {
 	if got := r.metric("moldau_streams_skipped_records_total"); got != 1 {
 		t.Errorf("%v records count as skipped, want 1", got)
 	}
-	alerts := string(must.Get(os.ReadFile("../deploy/prometheus/alerts.yml")))
+	alerts := string(must.Get(os.ReadFile("../deploy/prometheus/alerts.yml"))(t))
 	if name := "moldau_streams_last_skip_timestamp_seconds"; r.metric(name) == 0 || !strings.Contains(alerts, name) {
 		t.Errorf("%s is not set, or no alert uses it", name)
 	}

@@ -190,9 +190,9 @@ func TestQueryOfADriverFollowsTheClockOfABubble(t *testing.T) {
 		counts := countPerMinute(topology).Final()
 		app := streamstest.Start(t, topology, 2)
 		app.Send("in", "k", "x")
-		before := must.Get(counts.Get(t.Context(), app, "k"))
+		before := must.Get(counts.Get(t.Context(), app, "k"))(t)
 		time.Sleep(2 * time.Minute)
-		if after := must.Get(counts.Get(t.Context(), app, "k")); len(before) != 1 || len(after) != 0 {
+		if after := must.Get(counts.Get(t.Context(), app, "k"))(t); len(before) != 1 || len(after) != 0 {
 			t.Errorf("the key has the windows %v, and later %v", before, after)
 		}
 	})

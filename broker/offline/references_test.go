@@ -24,9 +24,9 @@ func (w *fixture) appendReferences() string {
 		o.ProducerID, o.ProducerEpoch, o.BaseSequence, o.Transactional = 300, 0, i, true
 		b := record.NewBuilder(o)
 		b.Append(1_500_000, nil, []byte("value"))
-		must.Get(l.AppendValidated(record.NewReference(b.Build(), testObject, 100*i), 2, producerstate.Append{}))
+		must.Get(l.AppendValidated(record.NewReference(b.Build(), testObject, 100*i), 2, producerstate.Append{}))(w.t)
 		marker := record.NewEndTxnBatch(record.EndTxnMarker{}, 1_500_000, 300, 0)
-		must.Get(l.AppendAsLeader(marker, 2, producerstate.Append{Origin: record.Coordinator}))
+		must.Get(l.AppendAsLeader(marker, 2, producerstate.Append{Origin: record.Coordinator}))(w.t)
 	}
 	l.SetHighWatermark(l.LogEndOffset())
 	must.OK(w.t, m.Close(context.Background(), 42))
@@ -85,7 +85,7 @@ func TestRepairStartsASegmentAfterALostFirstReference(t *testing.T) {
 	m := w.storage()
 	defer m.Close(context.Background(), 44)
 	l, _ := m.Log(kafka.TopicPartition{Topic: "events"})
-	if got := must.Get(l.References()).Count; got != 2 {
+	if got := must.Get(l.References())(t).Count; got != 2 {
 		t.Errorf("the log finds %d references, want 2", got)
 	}
 }

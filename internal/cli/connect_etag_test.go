@@ -22,11 +22,11 @@ func TestPatchWithAnOutdatedETagIsRejected(t *testing.T) {
 	base := node.Console + "/connect"
 	send := func(method, path, ifMatch, body string, want int) (etag string) {
 		t.Helper()
-		r := must.Get(http.NewRequestWithContext(t.Context(), method, base+path, strings.NewReader(body)))
+		r := must.Get(http.NewRequestWithContext(t.Context(), method, base+path, strings.NewReader(body)))(t)
 		r.Header = http.Header{"Content-Type": {"application/json"}, "If-Match": {ifMatch}}
-		response := must.Get(servicetest.Client.Do(r))
+		response := must.Get(servicetest.Client.Do(r))(t)
 		defer response.Body.Close()
-		text := must.Get(io.ReadAll(response.Body))
+		text := must.Get(io.ReadAll(response.Body))(t)
 		if response.StatusCode != want {
 			t.Fatalf("%s with If-Match %s: got %d %s, want %d", method, ifMatch, response.StatusCode, text, want)
 		}

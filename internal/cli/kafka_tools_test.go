@@ -215,7 +215,7 @@ func TestConsoleToolsAuthenticateToTheRegistry(t *testing.T) {
 
 func TestConsoleToolsUseRegistryOverHTTPS(t *testing.T) {
 	t.Parallel()
-	ca := servicetest.NewCA()
+	ca := servicetest.NewCA(t)
 	node := servicetest.Start(t, service.Services{registry.Definition()}, 1, ca.MutualTLS()...)[0]
 	stores := ca.Stores("admin")
 	trust := "ssl.truststore.location=" + writeFile(t, stores["ssl.truststore.certificates"])

@@ -45,8 +45,9 @@ func TestSecureMirrorScripts(t *testing.T) {
 			dir := t.TempDir()
 			trust, key := filepath.Join(dir, "ca.pem"), filepath.Join(dir, "key.pem")
 			audit := filepath.Join(dir, "audit.log")
-			ca := must.Get(ssl.NewCA("test", time.Hour))
-			own := must.Get(ca.Issue(ssl.Subject{Name: "east", Hosts: []string{"localhost", "127.0.0.1"}}, time.Hour))
+			ca := must.Get(ssl.NewCA("test", time.Hour))(t)
+			own := must.Get(ca.Issue(ssl.Subject{Name: "east", Hosts: []string{"localhost", "127.0.0.1"}},
+				time.Hour))(t)
 			must.OK(t, os.WriteFile(trust, ca.CertificatePEM(), 0o600))
 			must.OK(t, os.WriteFile(key, own.PEM(), 0o600))
 			east := startSASLNode(t, "SASL_SSL", "ssl.keystore.location="+key, "ssl.truststore.location="+trust,

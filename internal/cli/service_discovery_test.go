@@ -25,6 +25,7 @@ import (
 // whoAmI stands in for a Connect worker. It responds with the cluster ID, the principal and the request's body.
 // A DELETE request makes it reject that request's login token from then on, as a restarted node does.
 type whoAmI struct {
+	t         *testing.T
 	host      *service.Host
 	forgotten sync.Map
 }
@@ -42,7 +43,7 @@ func (s *whoAmI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	service.WriteJSON(w, http.StatusOK, map[string]string{
 		"kafka_cluster_id": s.host.Node.ClusterID,
-		"echo":             service.IdentityOf(r).Principal + " " + string(must.Get(io.ReadAll(r.Body))),
+		"echo":             service.IdentityOf(r).Principal + " " + string(must.Get(io.ReadAll(r.Body))(s.t)),
 	})
 }
 
@@ -53,12 +54,12 @@ func envWith(variables map[string]string) *cmdline.Env {
 	return env
 }
 
-func whoAmIServices() service.Services {
+func whoAmIServices(t *testing.T) service.Services {
 	return service.Services{servicetest.Stub(service.Connect, func(h *service.Host) (service.Handler, error) {
 		if h.Node.ID == 1 {
 			return service.Disabled("use another node"), nil
 		}
-		return &whoAmI{host: h}, nil
+		return &whoAmI{t: t, host: h}, nil
 	})}
 }
 
@@ -76,9 +77,9 @@ func workerFor(t *testing.T, broker string, stores map[string]string) *cmdline.S
 
 func TestOwnerOfCertificateFindsServiceAndStaysLoggedIn(t *testing.T) {
 	t.Parallel()
-	ca, web := servicetest.NewCA(), servicetest.NewCA().Stores("web")
+	ca, web := servicetest.NewCA(t), servicetest.NewCA(t).Stores("web")
 	// Only the main port is open. Its certificate is from another CA, and it asks for no client certificate.
-	nodes := servicetest.Start(t, whoAmIServices(), 3, append(ca.MutualTLS(), "moldau.connect.listener=",
+	nodes := servicetest.Start(t, whoAmIServices(t), 3, append(ca.MutualTLS(), "moldau.connect.listener=",
 		"listener.name.http.ssl.client.auth=none",
 		"listener.name.http.ssl.keystore.key="+web["ssl.keystore.key"],
 		"listener.name.http.ssl.keystore.certificate.chain="+web["ssl.keystore.certificate.chain"])...)
@@ -108,7 +109,7 @@ func TestSearchReportsTheCauseFirst(t *testing.T) {
 		"/connect: use another node":                     nil,
 		"node 1 does not serve it to this machine: set ": {"moldau.console.enable=false"},
 	} {
-		node := servicetest.Start(t, whoAmIServices(), 1, append(settings, "moldau.connect.listener=")...)[0]
+		node := servicetest.Start(t, whoAmIServices(t), 1, append(settings, "moldau.connect.listener=")...)[0]
 		err := workerFor(t, node.Kafka, nil).Send(t.Context(), http.MethodGet, "/", nil, nil)
 		if lines := strings.Split(fmt.Sprint(err), "\n"); len(lines) < 2 || !strings.Contains(lines[1], want) {
 			t.Errorf("got %v, want the cause %q", err, want)
@@ -174,7 +175,7 @@ func TestRegistryBelongsToTheGivenCluster(t *testing.T) {
 
 func TestServiceOfAnotherClusterGetsNoCredentials(t *testing.T) {
 	t.Parallel()
-	other := must.Get(url.Parse(servicetest.Start(t, service.Services{registry.Definition()}, 1)[0].Registry))
+	other := must.Get(url.Parse(servicetest.Start(t, service.Services{registry.Definition()}, 1)[0].Registry))(t)
 	port := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
 		if header := r.In.Header.Get("Authorization"); header != "" {
 			t.Errorf("the other cluster has received %q", header)
@@ -184,7 +185,7 @@ func TestServiceOfAnotherClusterGetsNoCredentials(t *testing.T) {
 	defer port.Close()
 	cmd := new(cobra.Command)
 	r := cmdline.NewRegistry(cmdline.NewConnection(envWith(nil), cmd), cmd)
-	r.DefaultPort = must.Get(url.Parse(port.URL)).Port()
+	r.DefaultPort = must.Get(url.Parse(port.URL))(t).Port()
 	must.OK(t, cmd.ParseFlags([]string{"-b", servicetest.Start(t, nil, 1)[0].Kafka, "-Xbasic.auth.user.info=a:b"}))
 	err := r.Send(t.Context(), http.MethodGet, "/subjects", nil, nil)
 	if !strings.Contains(fmt.Sprint(err), "it belongs to another cluster") {

@@ -131,7 +131,7 @@ func TestGroupsAndProducersArePartOfTheirConnectorOrQuery(t *testing.T) {
 	if n := g.byID["connector:shop"]; !n.IsFailed || n.Detail != "mirror of east" || g.View(Filter{}).Unused != 1 {
 		t.Errorf("got %+v and %d unused topics", n, g.View(Filter{}).Unused)
 	}
-	if text := must.Get(json.Marshal(g)); strings.Contains(string(text), "secret") {
+	if text := must.Get(json.Marshal(g))(t); strings.Contains(string(text), "secret") {
 		t.Errorf("the graph names a hidden topic: %s", text)
 	}
 }

@@ -77,7 +77,7 @@ func TestFailbackSavesAllCommittedRecordsBeforeItTruncates(t *testing.T) {
 	cutCommitted, cutAborted := p.begin("cut and committed"), p.begin("cut and aborted")
 	p.east.Produce("orders", "common")
 	p.awaitEnd(p.west, "orders", 3)
-	must.Get(p.standby.FailoverMirror(ctx, admin.StopMirrorRequest{Selection: p.all}))
+	must.Get(p.standby.FailoverMirror(ctx, admin.StopMirrorRequest{Selection: p.all}))(t)
 	p.begin("open")
 	must.OK(t, client.CommitTransaction(ctx, cutCommitted))
 	must.OK(t, cutAborted.EndTransaction(ctx, kgo.TryAbort))
@@ -87,7 +87,7 @@ func TestFailbackSavesAllCommittedRecordsBeforeItTruncates(t *testing.T) {
 
 	old := admin.New(p.east.Client(), admin.Options{})
 	req := admin.FailbackRequest{Selection: p.all, Spec: p.specFor(p.west)}
-	plan := must.Get(old.PlanFailback(ctx, req))
+	plan := must.Get(old.PlanFailback(ctx, req))(t)
 	p.east.Produce("orders", "after the plan")
 	for _, saver := range []*valueSaver{{commitErr: errors.New("the disk is full")}, {}} {
 		if err := old.Failback(ctx, plan, saver); !errors.Is(err, saver.commitErr) {
@@ -97,7 +97,7 @@ func TestFailbackSavesAllCommittedRecordsBeforeItTruncates(t *testing.T) {
 		if !slices.Equal(saver.committed, want) || !slices.Equal(saver.open, []string{"open"}) {
 			t.Fatalf("saved %q as committed and %q as open", saver.committed, saver.open)
 		}
-		plan = must.Get(old.PlanFailback(ctx, req))
+		plan = must.Get(old.PlanFailback(ctx, req))(t)
 	}
 	if len(plan.Topics)+len(plan.Discards) > 0 {
 		t.Errorf("a further failback has the plan %+v", plan)
@@ -111,7 +111,7 @@ func TestInterruptedFailbackWarnsOfFrozenTopics(t *testing.T) {
 	p := startStandbyPair(t)
 	p.east.Produce("orders", "common")
 	p.awaitEnd(p.west, "orders", 1)
-	must.Get(p.standby.FailoverMirror(t.Context(), admin.StopMirrorRequest{Selection: p.all}))
+	must.Get(p.standby.FailoverMirror(t.Context(), admin.StopMirrorRequest{Selection: p.all}))(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var warnings string
@@ -123,7 +123,7 @@ func TestInterruptedFailbackWarnsOfFrozenTopics(t *testing.T) {
 			}
 		},
 	})
-	plan := must.Get(old.PlanFailback(ctx, admin.FailbackRequest{Selection: p.all, Spec: p.specFor(p.west)}))
+	plan := must.Get(old.PlanFailback(ctx, admin.FailbackRequest{Selection: p.all, Spec: p.specFor(p.west)}))(t)
 	if err := old.Failback(ctx, plan, new(valueSaver)); err == nil || !strings.Contains(warnings, "stay frozen") {
 		t.Errorf("got the error %v and the warnings %q", err, warnings)
 	}

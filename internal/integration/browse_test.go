@@ -141,7 +141,7 @@ func TestQueryFiltersRecordsByKey(t *testing.T) {
 			t.Errorf("%s: %v after %d records, want %s after at most %d", key, got, r.Scanned(), want, most)
 		}
 	}
-	find(browse.Query{From: must.Get(browse.ParsePosition("-100", time.Now()))}, "7", "[]", 200)
+	find(browse.Query{From: must.Get(browse.ParsePosition("-100", time.Now()))(t)}, "7", "[]", 200)
 	find(browse.Query{}, "7", "[7]", 3000)
 	find(browse.Query{}, "none", "[]", 3000)
 	produceAll(t, c.Client, kgo.KeyStringRecord("none", "late"))
@@ -215,8 +215,8 @@ func TestOnlySearchesAreBackgroundWork(t *testing.T) {
 		render := func(*kgo.Record) ([]byte, error) { return []byte("a"), nil }
 		r := must.Get(conn.Open(t.Context(), browse.Query{
 			Offsets: map[kafka.TopicPartition]int64{{Topic: "t"}: 0}, Render: render, IsForeground: isForeground,
-		}))
-		must.Get(r.Next(time.Minute))
+		}))(t)
+		must.Get(r.Next(time.Minute))(t)
 		r.Close()
 		if b.Background.IsMeasuring() == isForeground {
 			t.Errorf("with IsForeground=%t, the admission control has work: %[1]t", isForeground)

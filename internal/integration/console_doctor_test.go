@@ -32,7 +32,7 @@ func TestDoctorFindsGroupThatRetentionHasOvertaken(t *testing.T) {
 	node := servicetest.Start(t, service.Services{console.Definition()}, 1, "offsets.topic.num.partitions=1")[0]
 	want := consoleRequester(t, node)
 	want("POST topics/create?arg=orders&arg=app-repartition&partitions=1", 200)
-	cl := must.Get(kgo.NewClient(kgo.SeedBrokers(node.Kafka), kgo.DefaultProduceTopic("orders")))
+	cl := must.Get(kgo.NewClient(kgo.SeedBrokers(node.Kafka), kgo.DefaultProduceTopic("orders")))(t)
 	defer cl.Close()
 	for range 5 {
 		must.OK(t, cl.ProduceSync(t.Context(), kgo.StringRecord("x"), &kgo.Record{Topic: "app-repartition"}).FirstErr())
@@ -47,7 +47,7 @@ func TestDoctorFindsGroupThatRetentionHasOvertaken(t *testing.T) {
 			return kadm.NewClient(cl).CommitAllOffsets(t.Context(), group, at(offset))
 		})
 	}
-	must.Get(kadm.NewClient(cl).DeleteRecords(t.Context(), at(4)))
+	must.Get(kadm.NewClient(cl).DeleteRecords(t.Context(), at(4)))(t)
 	want("GET doctor", 200, `"affected":["billing: 3 offsets of orders"]`, "moldau groups describe billing")
 }
 

@@ -25,7 +25,7 @@ func TestFlowShowsOnlyWhatTheUserMayDescribe(t *testing.T) {
 	want := consoleRequester(t, node)
 	want("POST topics/create?arg=lines&arg=secret&arg=failures&partitions=1", 200)
 	cl := must.Get(kgo.NewClient(kgo.SeedBrokers(node.Kafka), kgo.ClientID("editor"),
-		kgo.RecordPartitioner(client.NewPartitioner())))
+		kgo.RecordPartitioner(client.NewPartitioner())))(t)
 	defer cl.Close()
 	for _, topic := range []string{"lines", "lines", "lines", "secret"} {
 		must.OK(t, cl.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Timestamp: time.Now().Add(-5 * time.Hour)}).

@@ -21,12 +21,12 @@ func TestMirrorPagesShowHaltsAndTheFailover(t *testing.T) {
 	want("GET mirrors/list", 200, `"result":[]`)
 	want("GET mirrors/describe?arg=east", 404, "moldau mirrors list -b "+target.Kafka)
 
-	client := must.Get(kgo.NewClient(kgo.SeedBrokers(target.Kafka)))
+	client := must.Get(kgo.NewClient(kgo.SeedBrokers(target.Kafka)))(t)
 	defer client.Close()
 	mirrors := admin.New(client, admin.Options{})
 	awaitTopic := func(description string, holds func(mirrortag.Topic) bool) {
 		must.Eventually(t, description, func() bool {
-			topics := must.Get(mirrors.ListMirrors(t.Context()))[0].Topics
+			topics := must.Get(mirrors.ListMirrors(t.Context()))(t)[0].Topics
 			return len(topics) == 1 && holds(topics[0])
 		})
 	}
@@ -46,7 +46,7 @@ func TestMirrorPagesShowHaltsAndTheFailover(t *testing.T) {
 
 	want("POST mirrors/failover?arg=east", 404, "run it in a shell")
 	east := mirrortag.Selection{Mirror: "east"}
-	must.Get(mirrors.FailoverMirror(t.Context(), admin.StopMirrorRequest{Selection: east}))
+	must.Get(mirrors.FailoverMirror(t.Context(), admin.StopMirrorRequest{Selection: east}))(t)
 	want("GET mirrors/report?arg=east", 200, `"topic":"orders","state":"stopped"`)
 }
 

@@ -76,7 +76,7 @@ func TestOnlyCertainDenialsAreReported(t *testing.T) {
 	all := slices.Concat(granted, denied, deniedInNode)
 	deniedBy := func(url string) (permissions []string) {
 		var denials []string
-		must.OK(t, json.Unmarshal(readBody(t, "POST", url+"/api/v1/denials", must.Get(json.Marshal(all))), &denials))
+		must.OK(t, json.Unmarshal(readBody(t, "POST", url+"/api/v1/denials", must.Get(json.Marshal(all))(t)), &denials))
 		for i, denial := range denials {
 			if denial != "" {
 				permissions = append(permissions, all[i])

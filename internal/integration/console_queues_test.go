@@ -52,7 +52,7 @@ func TestQueuePageAppliesTheMasksAndACLsOfTheQueue(t *testing.T) {
 	want("GET delayed/list?arg=jobs.delayed", 200, `"masked":true`, "!secret")
 	want("GET delayed/list?arg=jobs.delayed&key=secret", 403, "masked")
 	want("POST delayed/cancel?arg=jobs.delayed&key=secret", 403, "masked")
-	cluster := must.Get(kadm.NewClient(client).BrokerMetadata(t.Context())).Cluster
+	cluster := must.Get(kadm.NewClient(client).BrokerMetadata(t.Context()))(t).Cluster
 	want("GET /rest/v3/clusters/"+cluster+"/topics/jobs.delayed/records", 200, `"masked":true`, "!secret")
 	want("GET share/status?arg=g", 200, `"waiting":1,"inFlight":0`, `"scheduled":1`)
 

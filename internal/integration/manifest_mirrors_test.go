@@ -20,7 +20,7 @@ func TestMirrorsFollowTheManifest(t *testing.T) {
 	source := servicetest.Start(t, nil, 1, "sasl.enabled.mechanisms=PLAIN",
 		"listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
 		"listener.name.sasl_plaintext.plain.sasl.jaas.config="+module+"user_old=hush user_new=hush;")[0]
-	client := must.Get(kgo.NewClient(kgo.SeedBrokers(source.Kafka)))
+	client := must.Get(kgo.NewClient(kgo.SeedBrokers(source.Kafka)))(t)
 	defer client.Close()
 	inSource := manifestCluster{&manifest.Cluster{Admin: admin.New(client, admin.Options{})}, t}
 	east := func(user string) string {
@@ -40,7 +40,7 @@ func TestMirrorsFollowTheManifest(t *testing.T) {
 
 	inSource.apply("topics: [{name: orders, settings: {retention.ms: 5000000}}]")
 	must.Eventually(t, "the topic is mirrored", func() bool {
-		return len(must.Get(c.Admin.ListMirrors(t.Context()))[0].Topics) == 1
+		return len(must.Get(c.Admin.ListMirrors(t.Context()))(t)[0].Topics) == 1
 	})
 	c.wantNoChanges("topics: []", manifest.Topics)
 	exported := c.export()
@@ -51,12 +51,12 @@ func TestMirrorsFollowTheManifest(t *testing.T) {
 
 	// A change without the secret keeps the stored one.
 	slower := strings.NewReplacer("MIRROR_EAST_SASL_JAAS_CONFIG", "UNSET", "20ms", "30ms").Replace(exported)
-	must.OK(t, c.Apply(t.Context(), must.Get(c.plan(slower))))
+	must.OK(t, c.Apply(t.Context(), must.Get(c.plan(slower))(t)))
 	c.wantPlan(east("new"), `update mirror east; syncInterval["30ms","20ms"]`)
 
-	planned := must.Get(c.plan(east("new")))
+	planned := must.Get(c.plan(east("new")))(t)
 	whole := mirrortag.Selection{Mirror: "east"}
-	must.Get(c.Admin.FailoverMirror(t.Context(), admin.StopMirrorRequest{Selection: whole}))
+	must.Get(c.Admin.FailoverMirror(t.Context(), admin.StopMirrorRequest{Selection: whole}))(t)
 	must.OK(t, c.Apply(t.Context(), planned))
 	source.Stop()
 	c.wantPlan(east("old"), "mirror east is not changed, because it has been promoted or has failed over")

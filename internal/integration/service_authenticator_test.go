@@ -81,7 +81,7 @@ func browserWith(t *testing.T, c *tls.Config) browser {
 }
 
 func kafkaClient(t *testing.T, address string, opts ...kgo.Opt) *kgo.Client {
-	client := must.Get(kgo.NewClient(append(opts, kgo.SeedBrokers(address))...))
+	client := must.Get(kgo.NewClient(append(opts, kgo.SeedBrokers(address))...))(t)
 	t.Cleanup(client.Close)
 	return client
 }
@@ -103,7 +103,7 @@ func bearer(token string) []string { return []string{"Authorization", "Bearer " 
 
 func TestClusterWithOnlyMutualTLS(t *testing.T) {
 	t.Parallel()
-	ca := servicetest.NewCA()
+	ca := servicetest.NewCA(t)
 	nodes := servicetest.Start(t, probes(), 2, ca.MutualTLS()...)
 	url, denied := nodes[0].REST, fmt.Sprintf("[%d][%[1]d]", kerr.ClusterAuthorizationFailed.Code)
 	anonymous, ana := browserWith(t, ca.Client("")), browserWith(t, ca.Client("ana"))
@@ -129,7 +129,7 @@ func TestClusterWithOnlyMutualTLS(t *testing.T) {
 		ana.want("GET", url+"/t", "", "40101", "X-Forwarded-For", "10.1.2.3")
 		browserWith(t, ca.Client("node")).want("GET", url+"/t", "", "the principal of the nodes")
 		forged := ca.Client("")
-		forged.Certificates = servicetest.NewCA().Client("admin").Certificates
+		forged.Certificates = servicetest.NewCA(t).Client("admin").Certificates
 		browserWith(t, forged).want("GET", url+"/t", "", "is not trusted")
 	})
 	run("a certificate logs in to another protocol only as the named user", func(t *testing.T) {
@@ -148,7 +148,7 @@ func TestClusterWithOnlyMutualTLS(t *testing.T) {
 	run("a token works as an OAuth client secret", func(t *testing.T) {
 		resp := must.Get(anonymous.PostForm(url+"/token", map[string][]string{
 			"grant_type": {"client_credentials"}, "client_secret": {tokenOf(t, atOtherNode, singleUse)},
-		}))
+		}))(t)
 		defer resp.Body.Close()
 		var token oauth2.Token
 		must.OK(t, json.NewDecoder(resp.Body).Decode(&token))
@@ -189,9 +189,9 @@ func statusWithToken(b browser, url, token string) int {
 }
 
 func getWithToken(b browser, url, token string) *http.Response {
-	req := must.Get(http.NewRequestWithContext(b.t.Context(), http.MethodGet, url, nil))
+	req := must.Get(http.NewRequestWithContext(b.t.Context(), http.MethodGet, url, nil))(b.t)
 	req.Header.Set("Authorization", "Bearer "+token)
-	return must.Get(b.Do(req))
+	return must.Get(b.Do(req))(b.t)
 }
 
 // startWithPasswords starts a node whose HTTP users have passwords, and whose other listener requires certificates.
@@ -206,12 +206,12 @@ func startWithPasswords(t *testing.T, ca *servicetest.CA, settings ...string) *s
 
 func TestLoginTokenEndsWithItsCredential(t *testing.T) {
 	t.Parallel()
-	ca := servicetest.NewCA()
+	ca := servicetest.NewCA(t)
 	node := startWithPasswords(t, ca)
 	admin := kadm.NewClient(kafkaClient(t, node.Kafka, kgo.DialTLSConfig(ca.Client("admin"))))
 	setPassword := func(password string) {
 		must.Get(admin.AlterUserSCRAMs(t.Context(), nil,
-			[]kadm.UpsertSCRAM{{User: "bob", Mechanism: kadm.ScramSha512, Iterations: 4096, Password: password}}))
+			[]kadm.UpsertSCRAM{{User: "bob", Mechanism: kadm.ScramSha512, Iterations: 4096, Password: password}}))(t)
 	}
 	logIn := func(auth scram.Auth) *kgo.Client {
 		return kafkaClient(t, node.Addr("OUT").String(), kgo.DialTLSConfig(ca.Client("")),
@@ -233,16 +233,16 @@ func TestLoginTokenEndsWithItsCredential(t *testing.T) {
 	bob := logIn(scram.Auth{User: "bob", Pass: "first"})
 
 	t.Run("SASL session", func(t *testing.T) {
-		token := must.Get(servicetag.RequestToken(t.Context(), bob, reusable))
+		token := must.Get(servicetag.RequestToken(t.Context(), bob, reusable))(t)
 		if time.Until(token.Expires) > time.Hour/2 {
 			t.Errorf("the token expires at %v", token.Expires)
 		}
 	})
 	t.Run("delegation token", func(t *testing.T) {
-		token := must.Get(kadm.NewClient(bob).CreateDelegationToken(t.Context(), kadm.CreateDelegationToken{}))
+		token := must.Get(kadm.NewClient(bob).CreateDelegationToken(t.Context(), kadm.CreateDelegationToken{}))(t)
 		password := base64.StdEncoding.EncodeToString(token.HMAC)
 		endsWith(t, logIn(scram.Auth{User: token.TokenID, Pass: password, IsToken: true}), func() {
-			must.Get(kadm.NewClient(bob).ExpireDelegationToken(t.Context(), token.HMAC, -time.Millisecond))
+			must.Get(kadm.NewClient(bob).ExpireDelegationToken(t.Context(), token.HMAC, -time.Millisecond))(t)
 		})
 	})
 	t.Run("password", func(t *testing.T) {
@@ -264,7 +264,7 @@ func TestLoginTokenEndsWithItsCredential(t *testing.T) {
 
 func TestCommandsUseTheListenerOfTheLogin(t *testing.T) {
 	t.Parallel()
-	ca := servicetest.NewCA()
+	ca := servicetest.NewCA(t)
 	node := startWithPasswords(t, ca)
 	token := tokenOf(t, kafkaClient(t, node.Kafka, kgo.DialTLSConfig(ca.Client("admin"))), reusable)
 	// The properties are for a colleague with a password, who needs the other listener.
@@ -276,7 +276,7 @@ func TestCommandsUseTheListenerOfTheLogin(t *testing.T) {
 
 func TestCertificateOfAnotherListenerDoesNotAlwaysLogIn(t *testing.T) {
 	t.Parallel()
-	ca := servicetest.NewCA()
+	ca := servicetest.NewCA(t)
 	for _, setting := range []string{
 		"authorizer.class.name=", "allow.everyone.if.no.acl.found=true", "listener.name.http.ssl.client.auth=required",
 	} {

@@ -65,7 +65,7 @@ func TestTokensOfPlainAndOAuthUsers(t *testing.T) {
 	ends := time.Now().Add(time.Minute).Truncate(time.Second)
 	login := oauth.Auth{Token: provider.Token("olga", map[string]any{"exp": ends.Unix()})}
 	olga := must.Get(servicetag.RequestToken(t.Context(), kafkaClient(t, address, kgo.SASL(login.AsMechanism())),
-		singleUse))
+		singleUse))(t)
 	if !olga.Expires.Equal(ends) {
 		t.Errorf("the token expires at %v, but its OAuth token at %v", olga.Expires, ends)
 	}
@@ -74,7 +74,7 @@ func TestTokensOfPlainAndOAuthUsers(t *testing.T) {
 	pat := kafkaClient(t, address, kgo.SASL(plain.Auth{User: "pat", Pass: "pw"}.AsMechanism()))
 	resp := must.Get(web.PostForm(node.REST+"/token", map[string][]string{
 		"grant_type": {"client_credentials"}, "client_secret": {tokenOf(t, pat, reusable)},
-	}))
+	}))(t)
 	defer resp.Body.Close()
 	var session oauth2.Token
 	must.OK(t, json.NewDecoder(resp.Body).Decode(&session))
@@ -95,7 +95,7 @@ func TestTokensOfPlainAndOAuthUsers(t *testing.T) {
 
 func TestLoginsEndWhenTheirCAIsRemoved(t *testing.T) {
 	t.Parallel()
-	ca, clients := servicetest.NewCA(), servicetest.NewCA()
+	ca, clients := servicetest.NewCA(t), servicetest.NewCA(t)
 	const trusted = "ssl.truststore.certificates"
 	node := servicetest.Start(t, probes(), 1, append(ca.MutualTLS(),
 		"listeners=PLAINTEXT://127.0.0.1:0,OUT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
@@ -108,25 +108,25 @@ func TestLoginsEndWhenTheirCAIsRemoved(t *testing.T) {
 	ana.want("GET", node.REST+"/t", "", "User:CN=ana")
 	byToken := getWithToken(anonymous, node.REST+"/wait", token)
 	defer byToken.Body.Close()
-	byCertificate := must.Get(ana.Get(node.REST + "/wait"))
+	byCertificate := must.Get(ana.Get(node.REST + "/wait"))(t)
 	defer byCertificate.Body.Close()
 
 	admin := kadm.NewClient(kafkaClient(t, node.Kafka, kgo.DialTLSConfig(ca.Client("admin"))))
 	change := kadm.AlterConfig{Name: "listener.name.out." + trusted, Value: new(ca.Stores("")[trusted])}
-	must.OK(t, must.Get(admin.AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{change}, 1))[0].Err)
+	must.OK(t, must.Get(admin.AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{change}, 1))(t)[0].Err)
 	_, _ = io.Copy(io.Discard, io.MultiReader(byToken.Body, byCertificate.Body))
 	ana.want("GET", node.REST+"/t", "", "40101")
 	anonymous.want("GET", node.REST+"/t", "", "40101", bearer(token)...)
 
 	// Without a limit, each request of this client would cost the node a hundred signature checks.
-	key := must.Get(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
+	key := must.Get(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))(t)
 	looping := tls.Certificate{PrivateKey: key}
 	for i := range 7 {
 		c := &x509.Certificate{
 			Subject: pkix.Name{CommonName: "test"}, DNSNames: []string{fmt.Sprint("n", i)}, IsCA: true,
 			BasicConstraintsValid: true, NotAfter: time.Now().Add(time.Hour),
 		}
-		der := must.Get(x509.CreateCertificate(rand.Reader, c, c, key.Public(), key))
+		der := must.Get(x509.CreateCertificate(rand.Reader, c, c, key.Public(), key))(t)
 		looping.Certificate = append(looping.Certificate, der)
 	}
 	attacker := ca.Client("")

@@ -165,8 +165,8 @@ func TestMetricsCanRequireAToken(t *testing.T) {
 	}
 	b.want("GET", node.Console+"/healthz", "", "\n", "Authorization", "Bearer s3cret")
 	for _, path := range []string{"/healthz", "/readyz"} {
-		resp := must.Get(b.Get(node.Console + path))
-		body := must.Get(io.ReadAll(resp.Body))
+		resp := must.Get(b.Get(node.Console + path))(t)
+		body := must.Get(io.ReadAll(resp.Body))(t)
 		resp.Body.Close()
 		if resp.StatusCode == http.StatusUnauthorized || len(body) > 0 {
 			t.Errorf("%s without the token has the status %d and the body %s", path, resp.StatusCode, body)

@@ -166,7 +166,7 @@ func TestStatementsAreAuditedForTheirUser(t *testing.T) {
 		"change CreateTopics": true, "change DeleteTopics": true,
 	}
 	reader := must.Get(kgo.NewClient(kgo.SeedBrokers(node.Kafka), kgo.ConsumeTopics("_audit"),
-		kgo.MetadataMinAge(100*time.Millisecond)))
+		kgo.MetadataMinAge(100*time.Millisecond)))(t)
 	defer reader.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), must.Timeout)
 	defer cancel()

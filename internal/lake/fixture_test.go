@@ -149,7 +149,7 @@ func (f *fixture) registry(_ context.Context, _, target string, _ []byte, out an
 	case f.registryErr != nil:
 		return f.registryErr
 	case ok:
-		return json.Unmarshal(must.Get(json.Marshal(response)), out)
+		return json.Unmarshal(must.Get(json.Marshal(response))(f.t), out)
 	}
 	return &httperror.Error{Code: 40403, Message: "not found"}
 }
@@ -267,7 +267,7 @@ func (f *fixture) mustIngest() {
 }
 
 func (f *fixture) load() *table.Table {
-	return must.Get(table.StoreCatalog{}.Load(f.t.Context(), table.DirectoryOf(f.store, "t", kafka.UUID{1}), nil))
+	return must.Get(table.StoreCatalog{}.Load(f.t.Context(), table.DirectoryOf(f.store, "t", kafka.UUID{1}), nil))(f.t)
 }
 
 // testRow maps the path of each leaf that is not null to its values as text, separated by commas.
@@ -275,7 +275,7 @@ type testRow map[string]string
 
 // rows reads a table as a query engine would, and applies the equality deletes.
 func (f *fixture) rows(t *table.Table) (rows []testRow) {
-	files := must.Get(t.Inventory(f.t.Context(), func() {})).Files
+	files := must.Get(t.Inventory(f.t.Context(), func() {}))(f.t).Files
 	deletedAt := map[string]int64{}
 	for _, file := range files {
 		for _, r := range f.readFile(t, file) {
@@ -295,7 +295,7 @@ func (f *fixture) rows(t *table.Table) (rows []testRow) {
 }
 
 func (f *fixture) readFile(t *table.Table, file *table.File) (rows []testRow) {
-	data := must.Get(objstore.ReadAll(f.t.Context(), f.store, must.Get(t.Dir.Key(file.URL)), math.MaxInt32))
+	data := must.Get(objstore.ReadAll(f.t.Context(), f.store, must.Get(t.Dir.Key(file.URL))(f.t), math.MaxInt32))(f.t)
 	reader := parquet.NewGenericReader[any](bytes.NewReader(data))
 	paths := reader.Schema().Columns()
 	for buffer := make([]parquet.Row, 1); ; {
@@ -312,6 +312,6 @@ func (f *fixture) readFile(t *table.Table, file *table.File) (rows []testRow) {
 		if errors.Is(err, io.EOF) {
 			return rows
 		}
-		must.Get(0, err)
+		must.OK(f.t, err)
 	}
 }

@@ -339,7 +339,7 @@ func TestTableThatStaysAheadOfTheLeaderEpochFails(t *testing.T) {
 		f.mustIngest()
 		f.logs[0], f.leaderEpoch = fakeLog{}, 1
 		task := f.newTask()
-		must.Get(task.ingest(t.Context()))
+		must.Get(task.ingest(t.Context()))(t)
 		time.Sleep(2 * time.Minute)
 		if _, err := task.ingest(t.Context()); err == nil || !strings.Contains(err.Error(), "leader epoch 5") {
 			t.Errorf("got the error %v", err)
@@ -373,9 +373,9 @@ func TestVanishedTableIsNotReplaced(t *testing.T) {
 	f := newFixture(t, tableconfig.Append, 1)
 	f.produceValues("a")
 	task := f.newTask()
-	must.Get(task.ingest(t.Context()))
+	must.Get(task.ingest(t.Context()))(t)
 	for _, key := range f.keys("") {
-		must.Get(0, f.store.Delete(t.Context(), key))
+		must.OK(t, f.store.Delete(t.Context(), key))
 	}
 	_, err := task.ingest(t.Context())
 	task.report(activity{result: &task.ingestErr}, err)
@@ -468,7 +468,7 @@ func TestSlowBatchDoesNotHoldWorker(t *testing.T) {
 			task := f.newTask()
 			for more := true; more; {
 				began := time.Now()
-				more = must.Get(task.ingest(t.Context()))
+				more = must.Get(task.ingest(t.Context()))(t)
 				if time.Since(began) > 2*maxRoundTime+2*f.registryDelay {
 					t.Errorf("a round of the mode %s took %v", mode, time.Since(began))
 				}
@@ -486,7 +486,7 @@ func TestRoundKeepsTheRecordsOfASlowFetch(t *testing.T) {
 		f := newFixture(t, tableconfig.Append, 1)
 		f.fetchDelay = 2 * maxRoundTime
 		f.produceValues("a", "b")
-		must.Get(f.newTask().ingest(t.Context()))
+		must.Get(f.newTask().ingest(t.Context()))(t)
 		f.expectRows(testRow{"value": "a"}, testRow{"value": "b"})
 	})
 }
@@ -507,7 +507,7 @@ func TestRejectedCommitsDoNotFillStore(t *testing.T) {
 		t.Errorf("got the files %q, want one committed file and one orphan", files)
 	}
 	f.store.SetFaults(memstore.Faults{})
-	must.Get(task.ingest(t.Context()))
+	must.Get(task.ingest(t.Context()))(t)
 	f.expectRows(testRow{"value": "a"}, testRow{"value": "b"})
 }
 
@@ -516,7 +516,7 @@ func TestConversionPassesThroughTheAdmissionControl(t *testing.T) {
 	f.produceValues("a")
 	task := f.newTask()
 	task.Admission = admission.New(func() admission.Limits { return admission.Limits{CPUs: 1, MinShare: 1} })
-	must.Get(task.ingest(t.Context()))
+	must.Get(task.ingest(t.Context()))(t)
 	if task.Admission.Stats().Kinds[admission.Iceberg].Used == 0 {
 		t.Error("no CPU time was charged")
 	}

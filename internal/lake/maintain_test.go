@@ -23,7 +23,7 @@ func (f *fixture) newMaintainer(n int) *maintainer {
 		f.mustIngest()
 	}
 	m := &maintainer{task: f.newTask()}
-	must.Get(m.load(f.t.Context()))
+	must.Get(m.load(f.t.Context()))(f.t)
 	return m
 }
 
@@ -32,7 +32,7 @@ func TestLostFileDoesNotStopMerges(t *testing.T) {
 	m := f.newMaintainer(5)
 	lost := f.keys(".parquet")[2]
 	data, _ := f.store.Get(lost)
-	must.Get(0, f.store.Delete(t.Context(), lost))
+	must.OK(t, f.store.Delete(t.Context(), lost))
 	for range 3 {
 		if _, err := m.maintain(t.Context()); err == nil || !strings.Contains(err.Error(), lost) {
 			t.Errorf("got %v, want an error about %s", err, lost)
@@ -43,7 +43,7 @@ func TestLostFileDoesNotStopMerges(t *testing.T) {
 			current.Current().Summary)
 	}
 	f.store.Put(lost, data)
-	must.Get(m.maintain(t.Context()))
+	must.Get(m.maintain(t.Context()))(t)
 	f.expectRows(slices.Repeat([]testRow{{"value": "v"}}, 5)...)
 }
 
@@ -54,7 +54,7 @@ func TestMetadataFilesAreRemovedBeforeSnapshotsExpire(t *testing.T) {
 		f.settings.SnapshotRetention = 24 * time.Hour
 		m := f.newMaintainer(15)
 		time.Sleep(2 * time.Minute)
-		must.Get(m.maintain(t.Context()))
+		must.Get(m.maintain(t.Context()))(t)
 		if files := f.keys(".metadata.json"); len(files) != 10 {
 			t.Errorf("got %d metadata files, want 10", len(files))
 		}
@@ -72,7 +72,7 @@ func TestRoundWithoutMergesReadsEachManifestOnce(t *testing.T) {
 	})
 	work := m.Admission.Begin(admission.Iceberg)
 	defer work.End(t.Context())
-	must.Get(m.mergeFiles(t.Context(), work, time.Hour))
+	must.Get(m.mergeFiles(t.Context(), work, time.Hour))(t)
 	if counts := slices.Collect(maps.Values(reads)); !slices.Equal(counts, []int{1, 1}) {
 		t.Errorf("got the reads %v, want one of the manifest list and one of the manifest", reads)
 	}
@@ -99,7 +99,7 @@ func TestPartitionsThatDuckDBMissesCauseWarnings(t *testing.T) {
 		f.produceValues("\x00\x00\x00\x00\x01\x48" + "123e4567-e89b-12d3-a456-426614174000" + c.time)
 		f.mustIngest()
 		m := f.newMaintainer(0)
-		must.Get(m.maintain(t.Context()))
+		must.Get(m.maintain(t.Context()))(t)
 		warnings := m.warningsAbout(f.load())
 		if got := strings.Contains(strings.Join(warnings, ""), "DuckDB"); got != c.want || len(warnings) > 1 {
 			t.Errorf("%+v: the warnings are %q", c, warnings)

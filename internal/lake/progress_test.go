@@ -63,7 +63,7 @@ func TestSlowMergeSucceedsOnBusyTable(t *testing.T) {
 		f.produceWithWriters(t, 300, f.newWriter())
 		if p := f.progress; p.Counters.MergedFiles == 0 {
 			t.Errorf("no merge after %d reads: %d files, %d small manifests, %q", reads, p.Table.DataFiles,
-				must.Get(f.load().Inventory(t.Context(), func() {})).SmallManifests, p.Warnings)
+				must.Get(f.load().Inventory(t.Context(), func() {}))(t).SmallManifests, p.Warnings)
 		}
 	})
 }
@@ -112,12 +112,12 @@ func TestIdleTableAtSizeLimitKeepsSnapshots(t *testing.T) {
 			c.Offsets[p+1] = 1 << 62
 		}
 		return nil
-	}))
+	}))(t)
 	m = f.newMaintainer(14)
-	must.Get(m.maintain(t.Context()))
+	must.Get(m.maintain(t.Context()))(t)
 	before := f.load()
 	for range 14 {
-		must.Get(m.maintain(t.Context()))
+		must.Get(m.maintain(t.Context()))(t)
 	}
 	if after := f.load(); after.LastSequenceNumber > before.LastSequenceNumber+1 {
 		t.Errorf("%d empty commits have expired the %d snapshots of an idle table",
@@ -168,7 +168,7 @@ func TestHintSurvivesPausedWriter(t *testing.T) {
 				m := f.newMaintainer(15)
 				for range 8 {
 					time.Sleep(20 * time.Second)
-					must.Get(m.maintain(t.Context()))
+					must.Get(m.maintain(t.Context()))(t)
 				}
 			}
 		})
@@ -176,7 +176,7 @@ func TestHintSurvivesPausedWriter(t *testing.T) {
 		m := f.newMaintainer(0)
 		for range 10 {
 			time.Sleep(time.Minute)
-			must.Get(m.maintain(t.Context()))
+			must.Get(m.maintain(t.Context()))(t)
 		}
 		hint, _ := f.store.Get(f.keys("version-hint.text")[0])
 		if len(f.keys("/v"+string(hint)+".metadata.json")) == 0 {
@@ -208,7 +208,7 @@ func TestIdlePartitionsDoNotKeepWriterBusy(t *testing.T) {
 		b, task := &slowBroker{fixture: f}, f.newTask()
 		task.Connect = func() (kmsg.Requestor, func(), error) { return b, func() {}, nil }
 		for range 100 {
-			if !must.Get(task.ingest(t.Context())) {
+			if !must.Get(task.ingest(t.Context()))(t) {
 				return
 			}
 		}

@@ -186,7 +186,7 @@ func (s *simulation) checkSettled() {
 		}
 	}
 	stored, size := int64(len(s.keys(".parquet"))), int64(0)
-	for _, f := range must.Get(current.Inventory(s.t.Context(), func() {})).Files {
+	for _, f := range must.Get(current.Inventory(s.t.Context(), func() {}))(s.t).Files {
 		size += f.Size
 	}
 	snapshot := current.Current()
@@ -215,12 +215,12 @@ func TestFoldingKeepsRows(t *testing.T) {
 	s.mustIngest()
 	m := &maintainer{task: s.newTask()}
 	m.limits = limits{smallSize: 1000, mergeSize: 100_000, mergeFiles: 20, keys: 60}
-	must.Get(m.load(t.Context()))
+	must.Get(m.load(t.Context()))(t)
 	for step := range 14 {
 		s.produceRandomly(step)
 		s.mustIngest()
 		for more := true; more; {
-			more = must.Get(m.maintain(t.Context()))
+			more = must.Get(m.maintain(t.Context()))(t)
 			s.check(s.load())
 		}
 	}

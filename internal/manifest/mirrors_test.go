@@ -75,7 +75,7 @@ func TestDiffBeforeAndAfterAFailover(t *testing.T) {
 		}
 		wants := map[mirrortag.State][]string{mirrortag.Mirroring: test.before, mirrortag.Stopped: test.after}
 		for topics, want := range wants {
-			got := describePlan(diff(must.Get(parseText(test.file)), standby(t, topics), Options{Prune: test.prune}))
+			got := describePlan(diff(must.Get(parseText(test.file))(t), standby(t, topics), Options{Prune: test.prune}))
 			if !slices.EqualFunc(got, want, strings.HasPrefix) {
 				t.Errorf("%s, while %s:\n got %q\nwant %q", test.file, topics, got, want)
 			}
@@ -86,7 +86,7 @@ func TestDiffBeforeAndAfterAFailover(t *testing.T) {
 func TestEveryFieldOfAMirrorIsComparedAndExported(t *testing.T) {
 	spec := must.Get(parseText(`mirrors: [{name: east, source: {bootstrap.servers: "a:1"}, topics: ['a{1,2}', b],
 		excludeTopics: c, groups: d, excludeGroups: e, acls: true, skipSchemas: true, skipDefinitions: true,
-		throttle: 1MB, replicationFactor: 2, syncInterval: 1500ms, allowMissedDeletes: true}]`)).Mirrors[0].spec
+		throttle: 1MB, replicationFactor: 2, syncInterval: 1500ms, allowMissedDeletes: true}]`))(t).Mirrors[0].spec
 	for _, field := range reflect.VisibleFields(reflect.TypeOf(spec)) {
 		other := spec
 		reflect.ValueOf(&other).Elem().FieldByIndex(field.Index).SetZero()
@@ -97,7 +97,7 @@ func TestEveryFieldOfAMirrorIsComparedAndExported(t *testing.T) {
 	var text strings.Builder
 	exported := Manifest{Mirrors: List[Mirror]{exportMirror(spec, variableNames{})}}
 	must.OK(t, exported.WriteYAML(&text))
-	if got := must.Get(parseText(text.String())).Mirrors[0].spec; !reflect.DeepEqual(got, spec) {
+	if got := must.Get(parseText(text.String()))(t).Mirrors[0].spec; !reflect.DeepEqual(got, spec) {
 		t.Errorf("got %+v, want %+v", got, spec)
 	}
 }

@@ -37,7 +37,7 @@ func TestRegistryFailuresAreNotBlamedOnTheRecord(t *testing.T) {
 		w.WriteHeader(int(status.Load()))
 	}))
 	defer server.Close()
-	codec := must.Get(Avro[order](must.Get(New(Config{URL: server.URL})), ""))
+	codec := must.Get(Avro[order](must.Get(New(Config{URL: server.URL}))(t), ""))(t)
 	const unreachable = 0
 	for _, code := range []int64{401, 403, 404, 429, 500, 503, unreachable} {
 		status.Store(code)
@@ -60,7 +60,7 @@ func TestForbiddenSchemaOfAnotherSubjectIsBlamedOnTheRecord(t *testing.T) {
 		io.WriteString(w, "[1]")
 	}))
 	defer server.Close()
-	codec := must.Get(Avro[order](must.Get(New(Config{URL: server.URL})), ""))
+	codec := must.Get(Avro[order](must.Get(New(Config{URL: server.URL}))(t), ""))(t)
 	_, err := codec.Decode(orders, schema.AppendID(nil, 7))
 	wantRecordFailure(t, err, "schema 7 is not in the subject orders-value")
 }
@@ -77,7 +77,7 @@ func TestForbiddenImportIsNotBlamedOnTheRecord(t *testing.T) {
 		}
 	}))
 	defer server.Close()
-	codec := must.Get(Avro[order](must.Get(New(Config{URL: server.URL})), ""))
+	codec := must.Get(Avro[order](must.Get(New(Config{URL: server.URL}))(t), ""))(t)
 	if _, err := codec.Decode(orders, schema.AppendID(nil, 7)); !errors.Is(err, streams.ErrUnavailable) {
 		t.Errorf("got %v, want ErrUnavailable", err)
 	}
@@ -96,10 +96,10 @@ func TestEachSchemaIsRequestedOnceWithCredentials(t *testing.T) {
 	defer server.Close()
 	client := must.Get(New(Config{
 		URL: server.URL + "/", Username: "ann", Password: "secret", HTTPClient: server.Client(),
-	}))
-	codec := must.Get(Avro[int64](client, `"long"`))
+	}))(t)
+	codec := must.Get(Avro[int64](client, `"long"`))(t)
 	for i := range int64(3) {
-		if got := must.Get(codec.Decode(orders, must.Get(codec.Encode(nil, orders, i)))); got != i {
+		if got := must.Get(codec.Decode(orders, must.Get(codec.Encode(nil, orders, i))(t)))(t); got != i {
 			t.Errorf("got %d, want %d", got, i)
 		}
 	}
@@ -111,7 +111,7 @@ func TestEachSchemaIsRequestedOnceWithCredentials(t *testing.T) {
 func TestCacheIsBounded(t *testing.T) {
 	var c cache[int, int]
 	for i := range 2 * maxCacheEntries {
-		must.Get(c.get(i, func() (int, error) { return i, nil }))
+		must.Get(c.get(i, func() (int, error) { return i, nil }))(t)
 	}
 	if len(c.entries) != maxCacheEntries {
 		t.Errorf("got %d entries, want %d", len(c.entries), maxCacheEntries)
@@ -120,12 +120,12 @@ func TestCacheIsBounded(t *testing.T) {
 
 func TestUnknownIDIsRequestedOncePerFetch(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		client, requests := must.Get(New(Config{URL: "http://registry"})), 0
+		client, requests := must.Get(New(Config{URL: "http://registry"}))(t), 0
 		client.api.Transport = func(context.Context, string, string, []byte, any) error {
 			requests++
 			return &httperror.Error{Code: 40403}
 		}
-		codec := must.Get(Avro[order](client, ""))
+		codec := must.Get(Avro[order](client, ""))(t)
 		fetch, wait := func() { freshness.Fetches(orders.Topic).Add(1) }, func() { time.Sleep(time.Minute) }
 		for _, expire := range []func(){fetch, fetch, wait} {
 			expire()

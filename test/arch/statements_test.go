@@ -3,6 +3,7 @@ package arch
 import (
 	"go/ast"
 	"go/token"
+	"go/types"
 	"testing"
 )
 
@@ -57,4 +58,22 @@ func usesName(expression ast.Expr, name string) bool {
 		}
 	}
 	return false
+}
+
+// Without the second call, must.Get would ignore the error.
+func TestMustGetReceivesTheTest(t *testing.T) {
+	s := moduleSyntax(t)
+	for name, file := range s.files {
+		called := map[ast.Node]bool{}
+		for node := range ast.Preorder(file) {
+			call, ok := node.(*ast.CallExpr)
+			if !ok {
+				continue
+			}
+			called[call.Fun] = true
+			if !called[call] && types.ExprString(call.Fun) == "must.Get" {
+				t.Errorf("%s:%d: write must.Get(...)(t)", name, s.positions.Position(call.Pos()).Line)
+			}
+		}
+	}
 }

@@ -19,7 +19,7 @@ func TestMirrorOfAnySizeFitsIntoConfigs(t *testing.T) {
 			must.OK(t, delta.Replay(r))
 		}
 		image = delta.Apply(0, 0)
-		if got := must.Get(image.Mirror("east")).SourceClusterID; got != want {
+		if got := must.Get(image.Mirror("east"))(t).SourceClusterID; got != want {
 			t.Errorf("read %d bytes, want %d", len(got), len(want))
 		}
 	}

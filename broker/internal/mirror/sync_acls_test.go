@@ -23,7 +23,7 @@ func TestCopiedACLsCoverOnlyTheMirror(t *testing.T) {
 		on(kmsg.ACLResourceTypeCluster, acl.ClusterName, acl.Literal),
 	}, map[kmsg.ACLResourceType]*aclScope{
 		topic: {selects: selects, names: []string{"offers", "orders"}}, group: {isWhole: true},
-	}))
+	}))(t)
 	want := []acl.Binding{
 		on(topic, "offers", acl.Literal), on(topic, "orders", acl.Literal), on(topic, "orders", acl.Literal),
 		on(topic, "other", acl.Literal), on(group, "*", acl.Literal),

@@ -17,29 +17,29 @@ import (
 )
 
 func TestWaitInTheSocketIsLate(t *testing.T) {
-	l := must.Get(net.Listen("tcp", "127.0.0.1:0"))
+	l := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
 	defer l.Close()
 	clientSide := transport{}.dial(t, l.Addr().String())
-	serverSide := must.Get(l.Accept())
+	serverSide := must.Get(l.Accept())(t)
 	defer serverSide.Close()
 	c := newMeasuringController()
 	server := New(Options{Logger: slog.New(slog.DiscardHandler), Admission: c})
 	s := &socket{
 		conn: newConn(server, serverSide, "PLAINTEXT", remoteIP(serverSide), TLS{}),
-		fd:   must.Get(duplicateFD(serverSide.(*net.TCPConn))), hasNewData: true,
+		fd:   must.Get(duplicateFD(serverSide.(*net.TCPConn)))(t), hasNewData: true,
 	}
 	defer unix.Close(s.fd)
 	s.conn.role.Store(roleProducer)
 	// The first sample only asks for timestamps, and the kernel enables them a little later.
 	must.Eventually(t, "a request that has waited is late", func() bool {
-		must.Get(clientSide.Write([]byte{1}))
+		must.Get(clientSide.Write([]byte{1}))(t)
 		time.Sleep(time.Millisecond) // This is the wait to measure.
 		// Serving another client first must not hide the wait.
 		var m delayMeter
 		now := time.Now()
 		m.beginSlice(&socket{conn: &Conn{}}, now)
 		m.beginSlice(s, now.Add(time.Microsecond))
-		must.Get(serverSide.Read(make([]byte, 1)))
+		must.Get(serverSide.Read(make([]byte, 1)))(t)
 		return c.Stats().Late > 0
 	})
 }
@@ -126,9 +126,9 @@ func TestBackgroundConnectionsAreServedLastButInEveryRound(t *testing.T) {
 
 func TestBackgroundConnectionReceivesAWholeFileInPieces(t *testing.T) {
 	content := strings.Repeat("records", backgroundChunk)
-	f := must.Get(os.Create(t.TempDir() + "/segment"))
+	f := must.Get(os.Create(t.TempDir() + "/segment"))(t)
 	defer f.Close()
-	must.Get(f.WriteString(content))
+	must.Get(f.WriteString(content))(t)
 	eachTransport(t, func(t *testing.T, w transport) {
 		_, address := w.start(t, Options{
 			Admission: newMeasuringController(),

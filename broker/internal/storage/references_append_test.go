@@ -26,23 +26,23 @@ func TestFollowerKeepsReferencesInSegmentsThatBeginWithOne(t *testing.T) {
 			}
 			batches = append(batches, b...)
 		}
-		must.Get(fx.l.AppendAsFollower(batches, kafka.NoLeaderEpoch))
+		must.Get(fx.l.AppendAsFollower(batches, kafka.NoLeaderEpoch))(t)
 	}
 	fetch("ororrr", 1)
 	var bases []kafka.Offset
 	for _, s := range fx.l.Segments() {
 		bases = append(bases, s.BaseOffset)
 	}
-	if held := must.Get(fx.l.References()); held.Count != 4 || !slices.Equal(bases, []kafka.Offset{0, 1, 4}) {
+	if held := must.Get(fx.l.References())(t); held.Count != 4 || !slices.Equal(bases, []kafka.Offset{0, 1, 4}) {
 		t.Fatalf("the segments begin at %v, and have %d references", bases, held.Count)
 	}
 	must.OK(t, fx.l.TruncateTo(5))
 	fetch("r", 2)
-	if held := must.Get(fx.l.References()); held.Count != 4 || !held.Objects.Contains(record.ObjectID{Sequence: 2}) {
+	if held := must.Get(fx.l.References())(t); held.Count != 4 || !held.Objects.Contains(record.ObjectID{Sequence: 2}) {
 		t.Errorf("after a truncation, the references are %+v", held)
 	}
 	commitAll(fx.l)
-	if end := must.Get(fx.l.Backlog()).FirstUncleanableOffset; end != 1 {
+	if end := must.Get(fx.l.Backlog())(t).FirstUncleanableOffset; end != 1 {
 		t.Errorf("compaction would run up to offset %d", end)
 	}
 }

@@ -18,7 +18,7 @@ func newMixedFixture(t *testing.T) *compactionFixture {
 		b := record.NewBuilder(record.NewOptions(0))
 		b.Append(1, []byte("k"), nil)
 		reference := record.NewReference(b.Build(), record.ObjectID{}, 0)
-		must.Get(fx.l.AppendValidated(reference, fx.epoch, producerstate.Append{}))
+		must.Get(fx.l.AppendValidated(reference, fx.epoch, producerstate.Append{}))(t)
 		fx.put(2, "b")
 		fx.endTxn(2, false)
 	}
@@ -31,7 +31,7 @@ func newMixedFixture(t *testing.T) *compactionFixture {
 func (fx *compactionFixture) checkReferences(want int64) {
 	fx.t.Helper()
 	for _, fx := range []*compactionFixture{fx, fx.replica()} {
-		got, aborted := must.Get(fx.l.References()).Count, must.Get(fx.l.abortedTxns(0, math.MaxInt64))
+		got, aborted := must.Get(fx.l.References())(fx.t).Count, must.Get(fx.l.abortedTxns(0, math.MaxInt64))(fx.t)
 		if damaged := fx.scrub(); got != want || len(aborted) != 2 || len(damaged) > 0 {
 			fx.t.Errorf("got %d of %d references, the aborted transactions %v and the damage %v",
 				got, want, aborted, damaged)

@@ -23,12 +23,23 @@ var (
 // Test runs f in a new bubble, like [synctest.Test]. Under the race detector, it sets GOMAXPROCS to 1 for the whole
 // process while any bubble is running. Races are still detected, because the detector looks for missing synchronization
 // and does not need the accesses to be simultaneous.
+//
+// A test that fails early often leaves goroutines blocked in its bubble. synctest.Test then panics, which would end all
+// tests of the package. Test only logs that panic if the test has already failed.
 func Test(t *testing.T, f func(*testing.T)) {
 	t.Helper()
 	if race.Enabled {
 		limitCPUs()
 		defer restoreCPUs()
 	}
+	defer func() {
+		if !t.Failed() {
+			return
+		}
+		if deadlock := recover(); deadlock != nil {
+			t.Fatal(deadlock)
+		}
+	}()
 	synctest.Test(t, f)
 }
 

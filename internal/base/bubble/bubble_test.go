@@ -1,7 +1,10 @@
 package bubble
 
 import (
+	"os"
+	"os/exec"
 	"runtime"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -31,5 +34,24 @@ func TestExpiredTimersInParallelBubblesDoNotCrashRaceDetector(t *testing.T) {
 				wg.Wait()
 			})
 		})
+	}
+}
+
+func TestFailureWithBlockedGoroutineEndsOnlyItsOwnTest(t *testing.T) {
+	const childVariable = "BUBBLE_TEST_CHILD"
+	if os.Getenv(childVariable) != "" {
+		t.Run("first", func(t *testing.T) {
+			Test(t, func(t *testing.T) {
+				go func() { select {} }()
+				t.Fatal("the first test fails")
+			})
+		})
+		t.Log("the next test runs")
+		return
+	}
+	child := exec.Command(os.Args[0], "-test.run", t.Name())
+	child.Env = append(os.Environ(), childVariable+"=1")
+	if out, err := child.CombinedOutput(); err == nil || !strings.Contains(string(out), "the next test runs") {
+		t.Errorf("the tests ended with the error %v:\n%s", err, out)
 	}
 }

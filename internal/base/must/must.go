@@ -28,12 +28,20 @@ func OK(t TB, err error) {
 	}
 }
 
-// Get returns value, and panics if err is not nil. It wraps a call that has two results: must.Get(os.Open(name)).
-func Get[T any](value T, err error) T {
-	if err != nil {
-		panic(err)
+// Get wraps a call that returns a value and an error. The function that it returns ends the test if the error is not
+// nil, and returns the value otherwise:
+//
+//	file := must.Get(os.Open(name))(t)
+//
+// The test needs a call of its own, because Go allows no other argument beside a call with two results.
+func Get[T any](value T, err error) func(TB) T {
+	return func(t TB) T {
+		if err != nil {
+			t.Helper()
+			t.Fatal(err)
+		}
+		return value
 	}
-	return value
 }
 
 // Condition is a function that returns true or nil when the awaited state has been reached.

@@ -2,6 +2,7 @@ package must
 
 import (
 	"fmt"
+	"io"
 	"runtime"
 	"sync"
 	"testing"
@@ -19,6 +20,22 @@ type recorder struct {
 func (r *recorder) Fatalf(format string, args ...any) {
 	r.failure = fmt.Sprintf(format, args...)
 	runtime.Goexit()
+}
+
+func (r *recorder) Fatal(args ...any) { r.Fatalf("%s", fmt.Sprint(args...)) }
+
+func TestGetEndsOnlyItsOwnTest(t *testing.T) {
+	r := &recorder{TB: t}
+	var values []int
+	var test sync.WaitGroup
+	test.Go(func() {
+		values = append(values, Get(1, nil)(r))
+		values = append(values, Get(2, io.EOF)(r))
+	})
+	test.Wait()
+	if fmt.Sprint(values) != "[1]" || r.failure != "EOF" {
+		t.Errorf("got %v and the failure %q, want [1] and EOF", values, r.failure)
+	}
 }
 
 func TestEventuallyEndsSoonAfterTheConditionHolds(t *testing.T) {

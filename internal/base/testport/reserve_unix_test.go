@@ -38,7 +38,7 @@ func TestReservedPortIsNotAssignedAgain(t *testing.T) {
 			reserved[address] = true
 		}
 		for range 500 {
-			l := must.Get(net.Listen("tcp", "127.0.0.1:0"))
+			l := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
 			l.Close()
 			if reserved[l.Addr().String()] {
 				t.Fatalf("a listener on port 0 got %s", l.Addr())
@@ -54,9 +54,9 @@ func TestOrdinaryServerCanRestartOnReservedPort(t *testing.T) {
 			if _, err := net.Dial("tcp", address); !errors.Is(err, syscall.ECONNREFUSED) {
 				t.Fatalf("connect without a server: got %v, want ECONNREFUSED", err)
 			}
-			l := must.Get(net.Listen("tcp", address))
-			client := must.Get(net.Dial("tcp", address))
-			must.Get(l.Accept()).Close()
+			l := must.Get(net.Listen("tcp", address))(t)
+			client := must.Get(net.Dial("tcp", address))(t)
+			must.Get(l.Accept())(t).Close()
 			client.Close()
 			l.Close()
 		}

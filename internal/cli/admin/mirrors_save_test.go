@@ -18,7 +18,7 @@ import (
 
 func TestDiscardedRecordsSurviveAPowerFailure(t *testing.T) {
 	fsys := memfs.New()
-	saver := must.Get(newDiscardSaver(fsys, "/saved/east", "west", time.Now()))
+	saver := must.Get(newDiscardSaver(fsys, "/saved/east", "west", time.Now()))(t)
 	for kind, topic := range map[string]string{"committed": "orders", "uncommitted": "orders", "internal": "_schemas"} {
 		r := &kgo.Record{Topic: topic, Value: []byte("\xff" + kind), Timestamp: time.Now()}
 		must.OK(t, saver.Save(r, kind == "uncommitted"))
@@ -29,7 +29,7 @@ func TestDiscardedRecordsSurviveAPowerFailure(t *testing.T) {
 		t.Fatalf("got %d files, want one for each kind", len(saver.durable))
 	}
 	for _, f := range saver.durable {
-		text := must.Get(vfs.ReadFile(fsys.CrashClone(memfs.CrashOptions{}), f.Path))
+		text := must.Get(vfs.ReadFile(fsys.CrashClone(memfs.CrashOptions{}), f.Path))(t)
 		r, err := recordjson.NewReader(bytes.NewReader(text), serde.EncodingAuto, serde.EncodingAuto, time.Now).Read()
 		if err != nil || r.Key != nil || string(r.Value) != "\xff"+f.Kind {
 			t.Errorf("%s has %q: %v", f.Path, text, err)
@@ -38,7 +38,7 @@ func TestDiscardedRecordsSurviveAPowerFailure(t *testing.T) {
 }
 
 func TestDelayedDeliveriesAreNotSavedForProducingAgain(t *testing.T) {
-	saver := must.Get(newDiscardSaver(memfs.New(), "/saved", "west", time.Now()))
+	saver := must.Get(newDiscardSaver(memfs.New(), "/saved", "west", time.Now()))(t)
 	defer saver.close()
 	for _, r := range []*kgo.Record{
 		{Topic: "jobs", ProducerID: int64(extension.FirstDelayProducerID)},

@@ -29,11 +29,11 @@ func TestUnresponsiveCandidateDoesNotBlockTheNext(t *testing.T) {
 }
 
 func TestLoginTokenIsNotSentOverPlainHTTPOrToOtherHosts(t *testing.T) {
-	ana := must.Get(must.Get(ssl.NewCA("test", time.Hour)).Issue(ssl.Subject{Name: "ana"}, time.Hour))
+	ana := must.Get(must.Get(ssl.NewCA("test", time.Hour))(t).Issue(ssl.Subject{Name: "ana"}, time.Hour))(t)
 	conn := connect(t, "-b", "k:9092", "-Xsecurity.protocol=SSL", "-Xssl.keystore.type=PEM",
 		"-Xssl.keystore.key="+string(ana.PEM()), "-Xssl.keystore.certificate.chain="+string(ana.CertificatePEM()))
 	r := NewConnect(conn, new(cobra.Command))
-	s := must.Get(r.conn.settings())
+	s := must.Get(r.conn.settings())(t)
 	for _, test := range []struct {
 		base, broker string
 		isSent       bool
@@ -45,8 +45,8 @@ func TestLoginTokenIsNotSentOverPlainHTTPOrToOtherHosts(t *testing.T) {
 		{"http://listed", "k:9092", false},
 	} {
 		e := &endpoint{base: test.base, broker: test.broker, needsToken: true, token: "secret", tokenUsed: time.Now()}
-		req := must.Get(http.NewRequestWithContext(t.Context(), http.MethodGet, e.base, nil))
-		must.Get(r.authenticate(s, e, req))
+		req := must.Get(http.NewRequestWithContext(t.Context(), http.MethodGet, e.base, nil))(t)
+		must.Get(r.authenticate(s, e, req))(t)
 		if got := req.Header.Get("Authorization"); (got != "") != test.isSent {
 			t.Errorf("%s has received %q", e.base, got)
 		}
@@ -61,8 +61,8 @@ func TestDelegationTokenIsNotSentAsPassword(t *testing.T) {
 			`username="id" password="hmac" tokenauth=true;`,
 	}
 	e := &endpoint{base: "http://localhost", broker: "localhost:9092", token: "secret", tokenUsed: time.Now()}
-	req := must.Get(http.NewRequestWithContext(t.Context(), http.MethodGet, e.base, nil))
-	must.Get(r.authenticate(must.Get(r.conn.settings()), e, req))
+	req := must.Get(http.NewRequestWithContext(t.Context(), http.MethodGet, e.base, nil))(t)
+	must.Get(r.authenticate(must.Get(r.conn.settings())(t), e, req))(t)
 	if got := req.Header.Get("Authorization"); got != "Bearer secret" {
 		t.Errorf("the service has received %q", got)
 	}

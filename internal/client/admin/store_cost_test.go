@@ -14,8 +14,8 @@ import (
 )
 
 // threeZones returns the model of three brokers in three racks, each of which uploads four objects per second.
-func threeZones() *costModel {
-	return newCostModel(must.Get(ParsePrices(nil)),
+func threeZones(t testing.TB) *costModel {
+	return newCostModel(must.Get(ParsePrices(nil))(t),
 		kadm.BrokerDetails{{NodeID: 1, Rack: new("a")}, {NodeID: 2, Rack: new("b")}, {NodeID: 3, Rack: new("c")}},
 		map[string]string{"moldau.diskless.upload.interval.ms": "250", "moldau.diskless.journal.interval.ms": "2000"})
 }
@@ -44,7 +44,7 @@ func wantAmount(t *testing.T, what string, got, want float64) {
 const putMonth, getMonth, monthGiB, dayGiB = 13.14, 1.0512, 41062.5, 1350
 
 func TestCostOfBusyTopic(t *testing.T) {
-	c := threeZones().estimate([]*topicLoad{steadyTopic(16<<20, 100)})[0]
+	c := threeZones(t).estimate([]*topicLoad{steadyTopic(16<<20, 100)})[0]
 	wantAmount(t, "the ordinary total", c.Ordinary.Total, monthGiB*(2+2./3+2./3)*0.02+3*dayGiB*0.133)
 	wantAmount(t, "the traffic of references", c.Diskless.Network, 1.21)
 	wantAmount(t, "the store", c.Diskless.Store, dayGiB*0.023)
@@ -57,13 +57,13 @@ func TestCostOfUploadsDependsOnBatchesIntervalAndSize(t *testing.T) {
 	for load, objects := range map[uploadLoad]float64{
 		{bytes: 100, batches: 0.5}: 0.5, {bytes: 1 << 20, batches: 900}: 4, {bytes: 40 << 20, batches: 900}: 10,
 	} {
-		wantAmount(t, "the cost", threeZones().uploadCost(load), objects*(putMonth+2*getMonth))
+		wantAmount(t, "the cost", threeZones(t).uploadCost(load), objects*(putMonth+2*getMonth))
 	}
 }
 
 func TestCostOfSmallTopicsIsHigherIfDisklessAndIsShared(t *testing.T) {
 	topics := []*topicLoad{steadyTopic(10_000, 50), steadyTopic(20_000, 50), steadyTopic(0, 0)}
-	costs := threeZones().estimate(topics)
+	costs := threeZones(t).estimate(topics)
 	c := costs[0]
 	if c.DisklessAlone.Total < 10*c.Ordinary.Total {
 		t.Errorf("the small topic costs %+v", c)
@@ -72,11 +72,12 @@ func TestCostOfSmallTopicsIsHigherIfDisklessAndIsShared(t *testing.T) {
 	wantAmount(t, "the busiest topic", costs[1].Diskless.Total, costs[1].DisklessAlone.Total)
 	wantAmount(t, "the idle topic", costs[2].Ordinary.Total+costs[2].Diskless.Total, 0)
 	topics[0].Settings.Diskless = true
-	wantAmount(t, "the existing diskless topic", threeZones().estimate(topics)[0].Diskless.Total, c.DisklessAlone.Total)
+	wantAmount(t, "the existing diskless topic", threeZones(t).estimate(topics)[0].Diskless.Total,
+		c.DisklessAlone.Total)
 }
 
 func TestCostOfNetworkDependsOnRacks(t *testing.T) {
-	m, topic := threeZones(), steadyTopic(16<<20, 0)
+	m, topic := threeZones(t), steadyTopic(16<<20, 0)
 	m.followerFetching = true
 	wantAmount(t, "follower fetching", m.ordinaryCost(topic).Network, monthGiB*(2+2./3)*0.02)
 	topic.Partitions = []PartitionInventory{{Replicas: []int32{1, 2}}}
@@ -89,7 +90,7 @@ func TestCostOfNetworkDependsOnRacks(t *testing.T) {
 }
 
 func TestCostOfTieredTopicDependsOnLocalRetention(t *testing.T) {
-	m, topic := threeZones(), steadyTopic(16<<20, 100)
+	m, topic := threeZones(t), steadyTopic(16<<20, 100)
 	topic.Settings.Tiered = true
 	wantAmount(t, "the disks without a local retention", m.ordinaryCost(topic).Disk, 3*dayGiB*0.133)
 	topic.Settings.LocalRetentionMs = 3_600_000
@@ -109,7 +110,7 @@ func TestCostUsesTheSizeThatRetentionAllows(t *testing.T) {
 		topic := steadyTopic(16<<20, 100)
 		topic.Settings, topic.sizeBytes = &settings, 10<<30
 		wantAmount(t, "the size", topic.storedBytes()/(1<<30), gib)
-		must.Get(json.Marshal(threeZones().estimate([]*topicLoad{topic}))) // JSON has no infinite numbers.
+		must.Get(json.Marshal(threeZones(t).estimate([]*topicLoad{topic})))(t) // JSON has no infinite numbers.
 	}
 }
 

@@ -38,7 +38,7 @@ func TestConfigsInDirectory(t *testing.T) {
 	}}
 	for _, file := range files {
 		name := filepath.Base(file)
-		values := parseConfig(t, file, must.Get(os.ReadFile(file)))
+		values := parseConfig(t, file, must.Get(os.ReadFile(file))(t))
 		pipeline, err := plugins.Build(values, env, connect.ConverterOptions{})
 		if err == nil {
 			accepted++
@@ -120,8 +120,8 @@ func TestDocumentedConfigurationsCauseNoWarnings(t *testing.T) {
 	}}
 	start, count := regexp.MustCompile(`\{\s*"name":\s*"[^"]*",\s*"config":`), 0
 	for _, pattern := range []string{"*.md", "docs/*/*.md", "docs/*/*/*.md", "examples/*/*.json"} {
-		for _, file := range must.Get(filepath.Glob("../../../" + pattern)) {
-			text := must.Get(os.ReadFile(file))
+		for _, file := range must.Get(filepath.Glob("../../../" + pattern))(t) {
+			text := must.Get(os.ReadFile(file))(t)
 			for _, match := range start.FindAllIndex(text, -1) {
 				count++
 				// A configuration may be invalid here, because it refers to files or to a team's own connector.

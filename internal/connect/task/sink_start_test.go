@@ -68,13 +68,13 @@ func TestStartOfPartition(t *testing.T) {
 			offset: 100, lost: 10, mustStop: true,
 		},
 	} {
-		s := must.Get(test.decide(log))
+		s := must.Get(test.decide(log))(t)
 		if s.handled.Last().Offset != test.offset || s.lost != test.lost || s.mustStop != test.mustStop {
 			t.Errorf("%s: got %+v", name, s)
 		}
 	}
 	for _, checkpoint := range []*connect.Checkpoint{nil, stored("-1:200-200", 0)} {
-		s := must.Get(positions{committed: parseCommit(200, -1, ""), checkpoint: checkpoint}.decide(log))
+		s := must.Get(positions{committed: parseCommit(200, -1, ""), checkpoint: checkpoint}.decide(log))(t)
 		if got := s.handled.Last(); got != (history.Position{Epoch: 50, Offset: 200}) {
 			t.Errorf("a position without an epoch has become %v", got)
 		}

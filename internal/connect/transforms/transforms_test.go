@@ -157,7 +157,7 @@ func TestCastReportsOverflow(t *testing.T) {
 		plugin, monitor := castPlugins()[1], new(connecttest.Monitor)
 		config := connecttest.Config(t, plugin, map[string]string{"spec": c.spec})
 		config.Monitor = monitor
-		must.Get(must.Get(plugin.NewTransform(config))(&connect.Record{Value: c.data}))
+		must.Get(must.Get(plugin.NewTransform(config))(t)(&connect.Record{Value: c.data}))(t)
 		if alert := monitor.Alert("values_changed"); (alert != "") != c.want {
 			t.Errorf("%v as %s: the alert is %q", c.data.Value, c.spec, alert)
 		}

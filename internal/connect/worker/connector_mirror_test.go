@@ -629,7 +629,7 @@ func TestPurgedRecordsOfARepartitionTopicAreNotMissed(t *testing.T) {
 		c.produce(topic, 0, 0, 4)
 		deleted.AddOffset(topic, 0, 3, -1)
 	}
-	must.OK(t, must.Get(kadm.NewClient(c.source.Client()).DeleteRecords(t.Context(), deleted)).Error())
+	must.OK(t, must.Get(kadm.NewClient(c.source.Client()).DeleteRecords(t.Context(), deleted))(t).Error())
 	r := c.run("MirrorSource", 0, 1)
 	for _, topic := range []string{"east.app-repartition", "east.own-repartition"} {
 		c.awaitTopic(topic)
@@ -660,7 +660,7 @@ func TestCopiedConnectorOfAJavaWorkerIsMarked(t *testing.T) {
 		t.Errorf("a record of an ordinary topic has got the headers %v", headers)
 	}
 	c.awaitTopic("east.connect-configs")
-	origin := must.Get(client.LookupOrigin(t.Context(), c.target.Client(), "east.connect-configs"))
+	origin := must.Get(client.LookupOrigin(t.Context(), c.target.Client(), "east.connect-configs"))(t)
 	copies := c.target.Records("east.connect-configs", 2)
 	if !origin.IsCopied(copies[0]) || len(copies[1].Headers) > 0 {
 		t.Errorf("the copies have the headers %v and %v", copies[0].Headers, copies[1].Headers)

@@ -61,9 +61,9 @@ func (s *signalTask) run(t *testing.T, want string) {
 	dialect := debezium.Dialect{Namespace: "schema", TimeMode: "adaptive"}
 	config := must.Get(debezium.NewConfig(dialect, connecttest.Config(t,
 		connect.Plugin{Settings: debezium.Settings(dialect)},
-		map[string]string{"topic.prefix": "shop", "signal.enabled.channels": "kafka"})))
+		map[string]string{"topic.prefix": "shop", "signal.enabled.channels": "kafka"})))(t)
 	task := &connect.SourceTask{Task: connect.Task{Logger: slog.New(slog.DiscardHandler), Monitor: s, Cluster: s}}
-	snapshots := must.Get(debezium.NewSnapshots(config.SnapshotOptions(time.Second), task, s.offsets, s))
+	snapshots := must.Get(debezium.NewSnapshots(config.SnapshotOptions(time.Second), task, s.offsets, s))(t)
 	snapshots.Observe(incremental.Survey{Selection: "a", Tables: []incremental.Fact{{Name: "a.t", Identity: "1"}}})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -108,7 +108,7 @@ func TestSignalTopicIsReadOnceWithThePermissionsOfTheCreator(t *testing.T) {
 		s.run(t, "")
 		wantAlert("does not exist")
 
-		must.Get(admin.CreateTopic(t.Context(), 1, 1, nil, topic))
+		must.Get(admin.CreateTopic(t.Context(), 1, 1, nil, topic))(t)
 		send("shop", "old", 2*time.Hour)
 		send("other", "foreign", 0)
 		send("shop", "first", 0)
@@ -120,8 +120,8 @@ func TestSignalTopicIsReadOnceWithThePermissionsOfTheCreator(t *testing.T) {
 		s.run(t, "first")
 		wantAlert("")
 
-		must.Get(admin.DeleteTopic(t.Context(), topic))
-		must.Get(admin.CreateTopic(t.Context(), 1, 1, nil, topic))
+		must.Get(admin.DeleteTopic(t.Context(), topic))(t)
+		must.Get(admin.CreateTopic(t.Context(), 1, 1, nil, topic))(t)
 		send("shop", "second", 0)
 		s.run(t, "first second")
 	})
@@ -139,7 +139,7 @@ func TestDeletedSignalsRaiseAnAlert(t *testing.T) {
 		}
 		deleteBefore := func(offset int64) {
 			offsets := kadm.Offsets{topic: {0: {Topic: topic, At: offset}}}
-			must.OK(t, must.Get(kadm.NewClient(client).DeleteRecords(t.Context(), offsets)).Error())
+			must.OK(t, must.Get(kadm.NewClient(client).DeleteRecords(t.Context(), offsets))(t).Error())
 		}
 		restart := func(wantsAlert bool) {
 			t.Helper()

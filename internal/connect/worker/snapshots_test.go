@@ -22,7 +22,7 @@ func TestSnapshotRequestsReachATaskOnAnotherWorker(t *testing.T) {
 		}
 		received := func() []connect.SnapshotRequest {
 			for _, running := range c.attempts("c") {
-				return must.Get(running.SnapshotRequests(t.Context()))
+				return must.Get(running.SnapshotRequests(t.Context()))(t)
 			}
 			return nil
 		}

@@ -191,12 +191,12 @@ func TestRestartClearsTheDivergenceOfAnIdlePartition(t *testing.T) {
 	wantDivergence(t, r.copyTo(sink, sink.channelSink, "b"), 1)
 	// Without b, the checkpoint and the commit are those of a task that has only reported the loss.
 	groups := kadm.NewClient(r.Client())
-	offsets := must.Get(groups.FetchOffsets(t.Context(), "connect-c")).Offsets()
+	offsets := must.Get(groups.FetchOffsets(t.Context(), "connect-c"))(t).Offsets()
 	offset := offsets["in"][0]
 	var metadata map[string]any
 	must.OK(t, json.Unmarshal([]byte(offset.Metadata), &metadata))
 	metadata["history"], metadata["stored"] = "0:0-1", 1
-	offset.At, offset.LeaderEpoch, offset.Metadata = 1, 0, string(must.Get(json.Marshal(metadata)))
+	offset.At, offset.LeaderEpoch, offset.Metadata = 1, 0, string(must.Get(json.Marshal(metadata))(t))
 	offsets["in"][0], sink.history = offset, checkpoint
 	must.OK(t, groups.CommitAllOffsets(t.Context(), "connect-c", offsets))
 	job := r.startSink(sink)
@@ -221,7 +221,7 @@ func TestKeyedSinkStopsAfterARestoreOfAnOffsetWithoutMetadata(t *testing.T) {
 func TestPartitionThatIsAddedAgainAfterARestoreHasNewLeaderEpochs(t *testing.T) {
 	r := newRestorable(t)
 	addPartition := func() (epoch int32) {
-		must.OK(t, must.Get(kadm.NewClient(r.Client()).CreatePartitions(t.Context(), 1, "in")).Error())
+		must.OK(t, must.Get(kadm.NewClient(r.Client()).CreatePartitions(t.Context(), 1, "in"))(t).Error())
 		r.awaitInput(1, func(p kmsg.MetadataResponseTopicPartition) bool { epoch = p.LeaderEpoch; return true })
 		r.produceTo(1, "a")
 		return epoch
@@ -296,7 +296,7 @@ func TestSinkThatIsKeyedByOffsetStopsAtARecreatedTopic(t *testing.T) {
 	job := f.start(sink, "topics", "in")
 	sink.want(t, "a")
 	job.stop()
-	must.Get(kadm.NewClient(f.Client()).DeleteTopic(t.Context(), "in"))
+	must.Get(kadm.NewClient(f.Client()).DeleteTopic(t.Context(), "in"))(t)
 	f.CreateTopic("in", 1)
 	f.Produce("in", "b")
 	f.start(sink, "topics", "in").wantFailure("the topic was created again")
@@ -350,7 +350,7 @@ func newClusterFixture(t *testing.T, replicas ...[]int32) (*fixture, *moldautest
 	}
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Topics = append(req.Topics, topic)
-	must.OK(t, kerr.ErrorForCode(must.Get(req.RequestWith(t.Context(), c.Client())).Topics[0].ErrorCode))
+	must.OK(t, kerr.ErrorForCode(must.Get(req.RequestWith(t.Context(), c.Client()))(t).Topics[0].ErrorCode))
 	return &fixture{Broker: c.Broker(3), t: t}, c
 }
 
@@ -448,7 +448,7 @@ func TestSinkCountsSkippedRecordsByReason(t *testing.T) {
 	f.Produce("in", "deleted", "deleted", "bad", "reject", "ignore", "flaky")
 	var start kadm.Offsets
 	start.AddOffset("in", 0, 3, -1)
-	must.OK(t, must.Get(kadm.NewClient(f.Client()).DeleteRecords(t.Context(), start)).Error())
+	must.OK(t, must.Get(kadm.NewClient(f.Client()).DeleteRecords(t.Context(), start))(t).Error())
 	job = f.start(sink, config...)
 	sink.want(t, "flaky")
 	r := job.stop()
@@ -538,7 +538,7 @@ func TestAlertForAPartitionThatTheRestorePointLacksSurvivesAStop(t *testing.T) {
 	r, sink := newRestorable(t), searchIndex{newChannelSink()}
 	r.copyTo(sink, sink.channelSink, "a")
 	r.restore(r.backUp())
-	must.OK(t, must.Get(kadm.NewClient(r.Client()).CreatePartitions(t.Context(), 1, "in")).Error())
+	must.OK(t, must.Get(kadm.NewClient(r.Client()).CreatePartitions(t.Context(), 1, "in"))(t).Error())
 	r.produceTo(1, "b")
 	r.startSink(sink).wantFailure("the cluster was restored")
 	r.accept(sink, 1)

@@ -141,7 +141,7 @@ func TestOversizedNamesAreRejectedWithShortErrors(t *testing.T) {
 		t.Errorf("an oversized topic has the error %.1100v", err)
 	}
 	spec.Config["consumer.override.group.id"] = long
-	verdict := must.Get(local.Check(t.Context(), spec))
+	verdict := must.Get(local.Check(t.Context(), spec))(t)
 	for _, got := range []any{verdict.Mistakes, local.EditOffsets(t.Context(), spec, nil)} {
 		if text := fmt.Sprint(got); !strings.Contains(text, "group has 65537 bytes") || len(text) > 1000 {
 			t.Errorf("an oversized group has the error %.200s", text)

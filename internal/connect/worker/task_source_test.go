@@ -370,7 +370,7 @@ func TestLongPrincipalCannotEscapeItsQuotas(t *testing.T) {
 	f := newFixture(t)
 	local, spec := f.prepare(newListSource("a"))
 	spec.Creator = "User:" + strings.Repeat("ж", 60)
-	verdict := must.Get(local.Check(t.Context(), spec))
+	verdict := must.Get(local.Check(t.Context(), spec))(t)
 	if !strings.Contains(fmt.Sprint(verdict.Mistakes), "principal is too long") {
 		t.Fatalf("the check has found %v", verdict.Mistakes)
 	}

@@ -85,7 +85,7 @@ func FuzzText(f *testing.F) {
 		if h.UnmarshalText(text) != nil {
 			return
 		}
-		must.OK(t, again.UnmarshalText(must.Get(h.MarshalText())))
+		must.OK(t, again.UnmarshalText(must.Get(h.MarshalText())(t)))
 		if h != again {
 			t.Errorf("%v has become %v", h, again)
 		}

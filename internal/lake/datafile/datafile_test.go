@@ -19,23 +19,23 @@ import (
 
 var fields = []row.Field{{Name: "n", Type: &row.Type{Kind: row.Int64}}, {Name: "key", Type: &row.Type{Kind: row.Bytes}}}
 
-func newTarget(store *memstore.Store, partitionBy ...tableconfig.PartitionField) Target {
-	schema := iceberg.NewSchema(0, must.Get(columns.Evolve(nil, 0, fields)).Columns...)
+func newTarget(t testing.TB, store *memstore.Store, partitionBy ...tableconfig.PartitionField) Target {
+	schema := iceberg.NewSchema(0, must.Get(columns.Evolve(nil, 0, fields))(t).Columns...)
 	spec, _ := columns.ResolveSpec(partitionBy, schema, nil, iceberg.PartitionDataIDStart-1)
-	t := &table.Table{Dir: table.DirectoryOf(store, "t", kafka.UUID{1})}
-	return Target{Dir: t.Dir, Draft: t.NewDraft(), Layout: must.Get(NewLayout(schema)), Spec: &spec}
+	tbl := &table.Table{Dir: table.DirectoryOf(store, "t", kafka.UUID{1})}
+	return Target{Dir: tbl.Dir, Draft: tbl.NewDraft(), Layout: must.Get(NewLayout(schema))(t), Spec: &spec}
 }
 
 // write writes the rows 0 to n-1 with 4 KiB of random data each. Each key begins with the row's number.
 func write(t *testing.T, target Target, n int64) ([]iceberg.DataFile, error) {
-	output, encoder := must.Get(NewFanOut(t.Context(), target)), target.Layout.NewEncoder(fields)
+	output, encoder := must.Get(NewFanOut(t.Context(), target))(t), target.Layout.NewEncoder(fields)
 	defer output.Abort()
 	var r Row
 	for i := range n {
 		key := make([]byte, 4<<10)
-		must.Get(rand.Read(key))
+		must.Get(rand.Read(key))(t)
 		binary.BigEndian.PutUint64(key, uint64(i))
-		must.Get(0, encoder.Encode(&r, []any{i, key}))
+		must.OK(t, encoder.Encode(&r, []any{i, key}))
 		if err := output.Write(&r); err != nil {
 			return nil, err
 		}
@@ -45,14 +45,14 @@ func write(t *testing.T, target Target, n int64) ([]iceberg.DataFile, error) {
 
 func open(t *testing.T, target Target, f iceberg.DataFile) *Reader {
 	return must.Get(Open(t.Context(), target.Dir,
-		&table.File{URL: f.FilePath(), Size: f.FileSizeBytes(), Rows: f.Count()}))
+		&table.File{URL: f.FilePath(), Size: f.FileSizeBytes(), Rows: f.Count()}))(t)
 }
 
 func TestFanOutPutsEachRowIntoItsPartition(t *testing.T) {
 	const rows, width = 12_000, 300 // The rows exceed maxPendingSize, and their partitions exceed maxOpenFiles.
-	target := newTarget(memstore.New(), tableconfig.PartitionField{Column: "n", Transform: "truncate[300]"})
+	target := newTarget(t, memstore.New(), tableconfig.PartitionField{Column: "n", Transform: "truncate[300]"})
 	seen := map[int64]bool{}
-	for _, f := range must.Get(write(t, target, rows)) {
+	for _, f := range must.Get(write(t, target, rows))(t) {
 		must.Get(0, open(t, target, f).VisitKeys("key", func(key []byte) bool {
 			n := int64(binary.BigEndian.Uint64(key))
 			if seen[n] || f.Partition()[iceberg.PartitionDataIDStart] != n-n%width {
@@ -60,7 +60,7 @@ func TestFanOutPutsEachRowIntoItsPartition(t *testing.T) {
 			}
 			seen[n] = true
 			return true
-		}))
+		}))(t)
 	}
 	if len(seen) != rows {
 		t.Errorf("got %d rows, want %d", len(seen), rows)
@@ -68,11 +68,11 @@ func TestFanOutPutsEachRowIntoItsPartition(t *testing.T) {
 }
 
 func TestCopyOfSeveralRowGroupsHasRightBounds(t *testing.T) {
-	target := newTarget(memstore.New())
-	reader, writer := open(t, target, must.Get(write(t, target, 6000))[0]), NewWriter(t.Context(), target)
+	target := newTarget(t, memstore.New())
+	reader, writer := open(t, target, must.Get(write(t, target, 6000))(t)[0]), NewWriter(t.Context(), target)
 	keep := func(key []byte) bool { return binary.BigEndian.Uint64(key) >= 10 }
-	must.Get(0, reader.CopyTo(writer, &Filter{Column: "key", Keep: keep}, func() error { return nil }))
-	f := must.Get(writer.Close())[0]
+	must.OK(t, reader.CopyTo(writer, &Filter{Column: "key", Keep: keep}, func() error { return nil }))
+	f := must.Get(writer.Close())(t)[0]
 	lower, upper := binary.LittleEndian.Uint64(
 		f.LowerBoundValues()[1],
 	), binary.LittleEndian.Uint64(
@@ -88,8 +88,8 @@ func TestCopyOfSeveralRowGroupsHasRightBounds(t *testing.T) {
 
 func TestFailuresOfStoreAreReported(t *testing.T) {
 	store := memstore.New()
-	target := newTarget(store)
-	reader := open(t, target, must.Get(write(t, target, 1000))[0])
+	target := newTarget(t, store)
+	reader := open(t, target, must.Get(write(t, target, 1000))(t)[0])
 	store.SetFaults(memstore.Faults{Inject: memstore.Always(memstore.BreakRead)})
 	if err := reader.VisitKeys("key", func([]byte) bool { return true }); err == nil {
 		t.Error("a broken read has succeeded")

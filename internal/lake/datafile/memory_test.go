@@ -14,9 +14,9 @@ import (
 	"moldau.dev/moldau/internal/schema/row"
 )
 
-func targetFor(fields []row.Field) Target {
-	target := newTarget(memstore.New())
-	target.Layout = must.Get(NewLayout(iceberg.NewSchema(0, must.Get(columns.Evolve(nil, 0, fields)).Columns...)))
+func targetFor(t testing.TB, fields []row.Field) Target {
+	target := newTarget(t, memstore.New())
+	target.Layout = must.Get(NewLayout(iceberg.NewSchema(0, must.Get(columns.Evolve(nil, 0, fields))(t).Columns...)))(t)
 	return target
 }
 
@@ -56,19 +56,19 @@ func TestMemoryDoesNotGrowWithLargeRows(t *testing.T) {
 			}
 			return nil
 		}
-		target := targetFor(fields)
-		output, encoder := must.Get(NewFanOut(t.Context(), target)), target.Layout.NewEncoder(fields)
+		target := targetFor(t, fields)
+		output, encoder := must.Get(NewFanOut(t.Context(), target))(t), target.Layout.NewEncoder(fields)
 		var r Row
 		for i := range rows {
 			values := make([]any, rows)
 			values[i] = c.value
-			must.Get(0, encoder.Encode(&r, values))
-			must.Get(0, output.Write(&r))
-			must.Get(0, check())
+			must.OK(t, encoder.Encode(&r, values))
+			must.OK(t, output.Write(&r))
+			must.OK(t, check())
 		}
 		writer := NewWriter(t.Context(), target)
-		must.Get(0, open(t, target, must.Get(output.Flush())[0]).CopyTo(writer, nil, check))
-		if copied := must.Get(writer.Close())[0].Count(); copied != rows || calls != 2*rows {
+		must.OK(t, open(t, target, must.Get(output.Flush())(t)[0]).CopyTo(writer, nil, check))
+		if copied := must.Get(writer.Close())(t)[0].Count(); copied != rows || calls != 2*rows {
 			t.Errorf("%v: copied %d rows in %d steps, want one step for each of %d", c.typ, copied, calls-rows, rows)
 		}
 	}
@@ -78,14 +78,14 @@ func TestOnlyShortStringsAreBounds(t *testing.T) {
 	fields := []row.Field{{Name: "s", Type: &row.Type{Kind: row.String}}}
 	long := strings.Repeat("c", maxBoundSize+1)
 	for want, values := range map[string][]any{"a d": {"b", nil, "d", long, "a"}, "b b": {"b"}, " ": {"a", long}} {
-		target := targetFor(fields)
-		output, encoder := must.Get(NewFanOut(t.Context(), target)), target.Layout.NewEncoder(fields)
+		target := targetFor(t, fields)
+		output, encoder := must.Get(NewFanOut(t.Context(), target))(t), target.Layout.NewEncoder(fields)
 		var r Row
 		for _, v := range values {
-			must.Get(0, encoder.Encode(&r, []any{v}))
-			must.Get(0, output.Write(&r))
+			must.OK(t, encoder.Encode(&r, []any{v}))
+			must.OK(t, output.Write(&r))
 		}
-		f := must.Get(output.Flush())[0]
+		f := must.Get(output.Flush())(t)[0]
 		if got := fmt.Sprintf("%s %s", f.LowerBoundValues()[1], f.UpperBoundValues()[1]); got != want {
 			t.Errorf("%q: got the bounds %q, want %q", values, got, want)
 		}

@@ -30,24 +30,24 @@ func withTable(t *testing.T, test func(*fixture)) {
 		f := &fixture{t: t, store: memstore.New()}
 		f.dir = DirectoryOf(f.store, "t", kafka.UUID{1})
 		schema := iceberg.NewSchema(0, iceberg.NestedField{ID: 1, Name: "a", Type: iceberg.PrimitiveTypes.Int32})
-		must.Get(0, StoreCatalog{}.Create(t.Context(), f.dir, schema, nil))
+		must.OK(t, StoreCatalog{}.Create(t.Context(), f.dir, schema, nil))
 		test(f)
 	})
 }
 
-func (f *fixture) load() *Table { return must.Get(StoreCatalog{}.Load(f.t.Context(), f.dir, nil)) }
+func (f *fixture) load() *Table { return must.Get(StoreCatalog{}.Load(f.t.Context(), f.dir, nil))(f.t) }
 
 // draft returns a draft that appends one file, and the key of that file.
 func (f *fixture) draft() (*Draft, string) {
 	t := f.load()
 	d := t.NewDraft()
 	url := d.NewFile(0)
-	f.store.Put(must.Get(f.dir.Key(url)), nil)
+	f.store.Put(must.Get(f.dir.Key(url))(f.t), nil)
 	file := must.Get(
 		iceberg.NewDataFileBuilder(*t.Spec(), iceberg.EntryContentData, url, iceberg.ParquetFile, nil, nil, nil, 1, 1),
-	)
-	must.Get(0, d.Append(f.t.Context(), t, []iceberg.DataFile{file.Build()}))
-	return d, must.Get(f.dir.Key(url))
+	)(f.t)
+	must.OK(f.t, d.Append(f.t.Context(), t, []iceberg.DataFile{file.Build()}))
+	return d, must.Get(f.dir.Key(url))(f.t)
 }
 
 func (f *fixture) commit(d *Draft) error {
@@ -64,7 +64,7 @@ func (f *fixture) commit(d *Draft) error {
 func (f *fixture) append(n int) {
 	for range n {
 		d, _ := f.draft()
-		must.Get(0, f.commit(d))
+		must.OK(f.t, f.commit(d))
 		time.Sleep(retention)
 	}
 }
@@ -76,12 +76,12 @@ func TestUncommittedFileIsRemovedOnlyWhenItCannotBeCommitted(t *testing.T) {
 		foreign := f.dir.prefix + "data/00000-0-other.parquet"
 		f.store.Put(foreign, nil)
 		f.append(1)
-		must.Get(f.load().RemoveUnused(f.t.Context(), func() {}))
+		must.Get(f.load().RemoveUnused(f.t.Context(), func() {}))(t)
 		if _, exists := f.store.Get(key); !exists {
 			t.Error("a file was removed although it could still be committed")
 		}
 		f.append(1)
-		must.Get(f.load().RemoveUnused(f.t.Context(), func() {}))
+		must.Get(f.load().RemoveUnused(f.t.Context(), func() {}))(t)
 		if _, exists := f.store.Get(key); exists {
 			t.Error("the orphan was not removed")
 		}
@@ -98,14 +98,14 @@ func TestCommitOfDeletedVersionHasNoEffect(t *testing.T) {
 	withTable(t, func(f *fixture) {
 		old := f.load()
 		d, _ := f.draft()
-		change := must.Get(d.Change(f.t.Context(), old, Checkpoint{}, retention))
+		change := must.Get(d.Change(f.t.Context(), old, Checkpoint{}, retention))(t)
 		f.append(1)
 		if err := (StoreCatalog{}).Commit(f.t.Context(), old, change); !errors.Is(err, ErrConflict) {
 			t.Errorf("got %v, want ErrConflict", err)
 		}
 		f.append(keptVersions + 1)
-		must.Get(f.load().RemoveOldVersions(f.t.Context()))
-		must.Get(0, StoreCatalog{}.Commit(f.t.Context(), old, change))
+		must.Get(f.load().RemoveOldVersions(f.t.Context()))(t)
+		must.OK(t, StoreCatalog{}.Commit(f.t.Context(), old, change))
 		if current := f.load(); d.IsIn(current) || current.LastSequenceNumber != keptVersions+2 {
 			t.Errorf("got the table at %s", current.MetadataLocation)
 		}
@@ -126,10 +126,10 @@ func TestFilesCannotBeReplacedTwice(t *testing.T) {
 	withTable(t, func(f *fixture) {
 		f.append(2)
 		current := f.load()
-		inventory := must.Get(current.Inventory(f.t.Context(), func() {}))
+		inventory := must.Get(current.Inventory(f.t.Context(), func() {}))(t)
 		for _, want := range []error{nil, ErrObsolete} {
 			d := current.NewDraft()
-			must.Get(0, d.Replace(f.t.Context(), inventory, inventory.Files[:1], nil, 1))
+			must.OK(t, d.Replace(f.t.Context(), inventory, inventory.Files[:1], nil, 1))
 			if err := f.commit(d); !errors.Is(err, want) {
 				t.Errorf("got %v, want %v", err, want)
 			}
@@ -152,7 +152,7 @@ func TestCheckpointSurvivesOtherPrograms(t *testing.T) {
 			"compaction and expiry":   {[]*Snapshot{foreign}, 2},
 		} {
 			m.Snapshots, m.CurrentSnapshotID = c.snapshots, c.snapshots[len(c.snapshots)-1].ID
-			if got := must.Get(m.readCheckpoint()).Offsets; !maps.Equal(got, map[int32]kafka.Offset{0: c.want}) {
+			if got := must.Get(m.readCheckpoint())(t).Offsets; !maps.Equal(got, map[int32]kafka.Offset{0: c.want}) {
 				t.Errorf("%s: got the offsets %v, want %d", name, got, c.want)
 			}
 		}
@@ -171,14 +171,14 @@ func TestTableAtOtherLocationIsRejected(t *testing.T) {
 func TestFilesOfEarlierTableInDirectoryAreKept(t *testing.T) {
 	withTable(t, func(f *fixture) {
 		d, key := f.draft()
-		must.Get(0, f.commit(d))
+		must.OK(t, f.commit(d))
 		schema := f.load().Schema()
 		for version := range int64(2) { // An external catalog forgets a table without deleting its files.
-			must.Get(0, f.store.Delete(f.t.Context(), f.dir.prefix+nameOfVersion(version+1)))
+			must.OK(t, f.store.Delete(f.t.Context(), f.dir.prefix+nameOfVersion(version+1)))
 		}
-		must.Get(0, StoreCatalog{}.Create(f.t.Context(), f.dir, schema, nil))
+		must.OK(t, StoreCatalog{}.Create(f.t.Context(), f.dir, schema, nil))
 		f.append(3)
-		must.Get(f.load().RemoveUnused(f.t.Context(), func() {}))
+		must.Get(f.load().RemoveUnused(f.t.Context(), func() {}))(t)
 		if _, exists := f.store.Get(key); !exists {
 			t.Error("a file of the earlier table was removed")
 		}

@@ -137,7 +137,7 @@ func TestDamageIsReported(t *testing.T) {
 func FuzzDecodeManifest(f *testing.F) {
 	id := NewID(noon)
 	seed, err := (&Manifest{RestorePoint: storetag.RestorePoint{ID: id}}).encode()
-	must.Get(f, err)
+	must.Get(f, err)(f)
 	f.Add(seed)
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if m, err := decodeManifest(id, data); err == nil && m.ID != id {

@@ -88,7 +88,7 @@ func TestJSONReportsChangedValues(t *testing.T) {
 	check := func(use func(connect.Converter) error) bool {
 		config, monitor := connecttest.Config(t, jsonPlugin(), nil), new(connecttest.Monitor)
 		config.Monitor = monitor
-		must.OK(t, use(must.Get(newJSON(config, connect.ConverterOptions{}))))
+		must.OK(t, use(must.Get(newJSON(config, connect.ConverterOptions{}))(t)))
 		return monitor.Alert("values_changed") != ""
 	}
 	const single, double = `{"type":"float"}`, `{"type":"double"}`
@@ -135,8 +135,8 @@ func TestStringConverterNamesTheKeyInItsReport(t *testing.T) {
 	for _, isKey := range []bool{false, true} {
 		config, monitor := connecttest.Config(t, Plugins()[1], nil), new(connecttest.Monitor)
 		config.Monitor = monitor
-		converter := must.Get(Plugins()[1].NewConverter(config, connect.ConverterOptions{IsKey: isKey}))
-		must.Get(converter.Decode(t.Context(), "t", []byte{0xff}))
+		converter := must.Get(Plugins()[1].NewConverter(config, connect.ConverterOptions{IsKey: isKey}))(t)
+		must.Get(converter.Decode(t.Context(), "t", []byte{0xff}))(t)
 		if alert := monitor.Alert("values_changed"); alert == "" || strings.Contains(alert, "key.converter") != isKey {
 			t.Errorf("with IsKey=%t, the alert is %q", isKey, alert)
 		}
@@ -145,7 +145,7 @@ func TestStringConverterNamesTheKeyInItsReport(t *testing.T) {
 
 func TestBinaryHeaderKeepsItsBytes(t *testing.T) {
 	const binary = "caf\xe9"
-	data := must.Get(header{}.Decode(t.Context(), "t", []byte(binary)))
+	data := must.Get(header{}.Decode(t.Context(), "t", []byte(binary)))(t)
 	if got, _ := data.Value.([]byte); string(got) != binary {
 		t.Errorf("got %#v, want the bytes %q", data.Value, binary)
 	}

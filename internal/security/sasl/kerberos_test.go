@@ -31,15 +31,15 @@ type realm struct {
 func newRealm(t testing.TB, etype int32) *realm {
 	r := &realm{t, keytab.New(), etype}
 	for _, service := range []string{"kafka/node", "http/node"} {
-		must.Get(0, r.keys.AddEntry(service, "EXAMPLE", rand.Text(), time.Now(), 1, etype))
+		must.OK(t, r.keys.AddEntry(service, "EXAMPLE", rand.Text(), time.Now(), 1, etype))
 	}
 	return r
 }
 
 func (r *realm) server() Server {
 	return must.Get(OpenServer(
-		options(GSSAPI, `principal="kafka/node@EXAMPLE" keyTab="`+writeTempFile(r.t,
-			must.Get(r.keys.Marshal()))+`"`), nil))
+		options(r.t, GSSAPI, `principal="kafka/node@EXAMPLE" keyTab="`+writeTempFile(r.t,
+			must.Get(r.keys.Marshal())(r.t))+`"`), nil))(r.t)
 }
 
 func (r *realm) ticket(client, service string, validity time.Duration) *ticket {
@@ -48,7 +48,7 @@ func (r *realm) ticket(client, service string, validity time.Duration) *ticket {
 	end := time.Now().UTC().Add(validity)
 	sealed, key, err := messages.NewTicket(name, realm, types.NewPrincipalName(1, service), "EXAMPLE",
 		types.NewKrbFlags(), r.keys, r.etype, 1, begin, begin, end, end)
-	return must.Get(&ticket{sealed, key, name, realm}, err)
+	return must.Get(&ticket{sealed, key, name, realm}, err)(r.t)
 }
 
 func (t *ticket) logIn(server Server) (string, [][]byte) {
@@ -74,7 +74,7 @@ func TestKerberosLoginReportsTheEndOfItsTicket(t *testing.T) {
 }
 
 func TestKerberosClientOmitsEmptyPreauthenticationData(t *testing.T) {
-	kdc := must.Get(net.ListenPacket("udp", "127.0.0.1:0"))
+	kdc := must.Get(net.ListenPacket("udp", "127.0.0.1:0"))(t)
 	defer kdc.Close()
 	received := make(chan []byte, 1)
 	go func() {
@@ -85,7 +85,7 @@ func TestKerberosClientOmitsEmptyPreauthenticationData(t *testing.T) {
 	}()
 	conf := krbconfig.New()
 	conf.Realms = []krbconfig.Realm{{Realm: "EXAMPLE", KDC: []string{kdc.LocalAddr().String()}}}
-	keys := writeTempFile(t, must.Get(newRealm(t, etypeID.AES256_CTS_HMAC_SHA1_96).keys.Marshal()))
+	keys := writeTempFile(t, must.Get(newRealm(t, etypeID.AES256_CTS_HMAC_SHA1_96).keys.Marshal())(t))
 	client := &kerberosClient{options: &Options{}, conf: conf, principal: "kafka/node@EXAMPLE", keytab: keys}
 	_, _, err := client.loginByKeytab()
 	if len(received) == 0 {
@@ -135,10 +135,11 @@ func TestKerberosServerRejectsInvalidTickets(t *testing.T) {
 
 func TestKerberosReplayAtAnotherListenerIsRejected(t *testing.T) {
 	r := newRealm(t, etypeID.AES256_CTS_HMAC_SHA1_96)
-	o := options(GSSAPI, `principal="kafka/node@EXAMPLE" keyTab="`+writeTempFile(t, must.Get(r.keys.Marshal()))+`"`)
+	o := options(t, GSSAPI,
+		`principal="kafka/node@EXAMPLE" keyTab="`+writeTempFile(t, must.Get(r.keys.Marshal())(t))+`"`)
 	o.ReplayCache = new(ReplayCache)
-	_, sent := r.ticket("alice@EXAMPLE", "kafka/node", time.Hour).logIn(must.Get(OpenServer(o, nil)))
-	again := must.Get(OpenServer(o, nil)).Begin(netip.Addr{})
+	_, sent := r.ticket("alice@EXAMPLE", "kafka/node", time.Hour).logIn(must.Get(OpenServer(o, nil))(t))
+	again := must.Get(OpenServer(o, nil))(t).Begin(netip.Addr{})
 	if again(t.Context(), sent[0]).Rejection == nil {
 		t.Errorf("a login replayed at another listener was not rejected: %s", again(t.Context(), sent[1]).outcome())
 	}
@@ -146,13 +147,14 @@ func TestKerberosReplayAtAnotherListenerIsRejected(t *testing.T) {
 
 func TestKerberosReplayAfterRestartIsRejected(t *testing.T) {
 	r := newRealm(t, etypeID.AES256_CTS_HMAC_SHA1_96)
-	o := options(GSSAPI, `principal="kafka/node@EXAMPLE" keyTab="`+writeTempFile(t, must.Get(r.keys.Marshal()))+`"`)
+	o := options(t, GSSAPI,
+		`principal="kafka/node@EXAMPLE" keyTab="`+writeTempFile(t, must.Get(r.keys.Marshal())(t))+`"`)
 	bubble.Test(t, func(t *testing.T) {
 		start := func() Server {
 			time.Sleep(time.Millisecond)
 			o.ReplayCache = new(ReplayCache)
 			o.ReplayCache.RejectBefore(time.Now())
-			return must.Get(OpenServer(o, nil))
+			return must.Get(OpenServer(o, nil))(t)
 		}
 		got, sent := r.ticket("alice@EXAMPLE", "kafka/node", time.Hour).logIn(start())
 		if got != "User:alice" {
@@ -191,7 +193,7 @@ func TestKerberosRulesConvertPrincipalToLocalName(t *testing.T) {
 	rules := must.Get(parseNameRules([]string{
 		"RULE:[1:$1@$0](.*@AD)s/@.*///L", `RULE:[2:$1](App\..*)s/App\.(.*)/$1_x/g`, "RULE:[2:$2](aa)s/a/b/U",
 		"RULE:[1:$1@$0](.*@RAW)", "DEFAULT",
-	}))
+	}))(t)
 	for principal, want := range map[string]string{
 		"Bob@AD":        "bob",
 		"ADM\u0130N@AD": "admi\u0307n",
@@ -211,9 +213,9 @@ func TestKerberosRulesConvertPrincipalToLocalName(t *testing.T) {
 
 func TestKrb5ConfIncludesAreMerged(t *testing.T) {
 	included := writeTempFile(t, []byte("[libdefaults]\n default_realm = A\n[realms]\n A = {\n kdc = a:88\n }"))
-	must.Get(0, os.WriteFile(included+".bak", []byte("[libdefaults]\n default_realm = OLD\n"), 0o600))
+	must.OK(t, os.WriteFile(included+".bak", []byte("[libdefaults]\n default_realm = OLD\n"), 0o600))
 	conf := must.Get(readKrb5Conf(writeTempFile(t, []byte("includedir "+filepath.Dir(included)+
-		"\n[libdefaults]\n dns_canonicalize_hostname = fallback\n[realms]\n B = {\n kdc = b\n }\n"))))
+		"\n[libdefaults]\n dns_canonicalize_hostname = fallback\n[realms]\n B = {\n kdc = b\n }\n"))))(t)
 	if conf.LibDefaults.DefaultRealm != "A" || len(conf.Realms) != 2 {
 		t.Errorf("got default realm %s and realms %+v, want A and two realms",
 			conf.LibDefaults.DefaultRealm, conf.Realms)

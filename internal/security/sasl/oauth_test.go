@@ -25,10 +25,10 @@ import (
 	"moldau.dev/moldau/internal/security/sasl/sasltest"
 )
 
-func oauthServerOf(keys string) Server {
-	return must.Get(OpenServer(options(OAuthBearer, " ", "sasl.oauthbearer.jwks.endpoint.url="+keys,
+func oauthServerOf(t testing.TB, keys string) Server {
+	return must.Get(OpenServer(options(t, OAuthBearer, " ", "sasl.oauthbearer.jwks.endpoint.url="+keys,
 		"sasl.oauthbearer.expected.audience=another,"+sasltest.Audience,
-		"sasl.oauthbearer.expected.issuer="+sasltest.Issuer), nil))
+		"sasl.oauthbearer.expected.issuer="+sasltest.Issuer), nil))(t)
 }
 
 func expectBearer(t *testing.T, server Server, token, want string) {
@@ -42,7 +42,7 @@ func expectBearer(t *testing.T, server Server, token, want string) {
 func TestOAuthServerRejectsSignedTokenWithInvalidClaims(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		p, now := sasltest.New(t), time.Now().Unix()
-		server := oauthServerOf("file:" + writeTempFile(t, p.Keys()))
+		server := oauthServerOf(t, "file:"+writeTempFile(t, p.Keys()))
 		for _, test := range []struct {
 			claim string
 			value any
@@ -69,8 +69,8 @@ func TestOAuthServerRejectsSignedTokenWithInvalidClaims(t *testing.T) {
 		expectBearer(t, server, alice[0]+"."+admin[1]+"."+alice[2], "not signed by")
 		// Try two downgrade attacks: an unsigned token, and an HMAC signature that uses the public key as its secret.
 		expectBearer(t, server, "eyJhbGciOiJub25lIn0."+admin[1]+".", `algorithm "none"`)
-		signer := must.Get(jose.NewSigner(jose.SigningKey{Algorithm: jose.HS256, Key: p.Keys()}, nil))
-		expectBearer(t, server, must.Get(must.Get(signer.Sign([]byte("{}"))).CompactSerialize()), "does not fit")
+		signer := must.Get(jose.NewSigner(jose.SigningKey{Algorithm: jose.HS256, Key: p.Keys()}, nil))(t)
+		expectBearer(t, server, must.Get(must.Get(signer.Sign([]byte("{}")))(t).CompactSerialize())(t), "does not fit")
 	})
 }
 
@@ -78,7 +78,7 @@ func TestOAuthServerPicksUpRotatedSigningKeys(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		old, next := sasltest.New(t), sasltest.New(t)
 		file := writeTempFile(t, old.Keys())
-		server := oauthServerOf("file://" + file)
+		server := oauthServerOf(t, "file://"+file)
 		expectBearer(t, server, old.Token("a", nil), "User:a")
 		os.WriteFile(file, next.Keys(), 0o600)
 		// The new key is not accepted yet, because the server rate-limits fetches of the key set.
@@ -131,14 +131,14 @@ func TestCachedTokenIsUsedWhileProviderIsDown(t *testing.T) {
 
 func TestOAuthClientObtainsTokenFromEachSupportedSource(t *testing.T) {
 	p := sasltest.Start(t)
-	key := must.Get(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
+	key := must.Get(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))(t)
 	encrypted := httptest.NewTLSServer(p)
 	defer encrypted.Close()
 	trust := writeTempFile(t, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: encrypted.Certificate().Raw}))
 	asserted := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		signed := must.Get(jose.ParseSignedCompact(r.FormValue("assertion")+r.FormValue("client_assertion"),
-			[]jose.SignatureAlgorithm{jose.ES256}))
-		c := parseClaims(must.Get(signed.Verify(key.Public())))
+			[]jose.SignatureAlgorithm{jose.ES256}))(t)
+		c := parseClaims(must.Get(signed.Verify(key.Public()))(t))
 		fmt.Fprintf(w, `{"access_token":%q}`,
 			p.Token(c.text("iss")+c.text("more")+signed.Signatures[0].Header.KeyID+" "+r.FormValue("grant_type"), nil))
 	}))
@@ -148,25 +148,25 @@ func TestOAuthClientObtainsTokenFromEachSupportedSource(t *testing.T) {
 	asserting := []string{
 		from + asserted.URL, prefix + "algorithm=es256", prefix + "claim.iss=a",
 		prefix + "private.key.file=" + writeTempFile(t,
-			pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: must.Get(x509.MarshalPKCS8PrivateKey(key))})),
+			pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: must.Get(x509.MarshalPKCS8PrivateKey(key))(t)})),
 		prefix + "template.file=" + writeTempFile(t, []byte(`{"payload":{"more":"b"},"header":{"kid":"c"}}`)),
 	}
-	server := oauthServerOf(p.URL + "/keys")
+	server := oauthServerOf(t, p.URL+"/keys")
 	for want, o := range map[string]Options{
-		"User:secret": options(OAuthBearer, account+"secret extension_a=b", from+p.URL),
-		"User:trusting": options(OAuthBearer, account+`trusting ssl.truststore.location="`+trust+`"`,
+		"User:secret": options(t, OAuthBearer, account+"secret extension_a=b", from+p.URL),
+		"User:trusting": options(t, OAuthBearer, account+`trusting ssl.truststore.location="`+trust+`"`,
 			from+encrypted.URL),
-		"certificate":                     options(OAuthBearer, account+"wary", from+encrypted.URL),
-		"401 Unauthorized invalid_client": options(OAuthBearer, "clientId=a clientSecret=wrong", from+p.URL),
-		"already expired":                 options(OAuthBearer, account+"expired", from+p.URL),
-		"User:filed": options(OAuthBearer, "",
+		"certificate":                     options(t, OAuthBearer, account+"wary", from+encrypted.URL),
+		"401 Unauthorized invalid_client": options(t, OAuthBearer, "clientId=a clientSecret=wrong", from+p.URL),
+		"already expired":                 options(t, OAuthBearer, account+"expired", from+p.URL),
+		"User:filed": options(t, OAuthBearer, "",
 			from+"file:"+writeTempFile(t, []byte(p.Token("filed", nil)+"\n"))),
-		"User:abc client_credentials": options(OAuthBearer, "", asserting...),
-		"User:abc urn:ietf:params:oauth": options(OAuthBearer, "",
+		"User:abc client_credentials": options(t, OAuthBearer, "", asserting...),
+		"User:abc urn:ietf:params:oauth": options(t, OAuthBearer, "",
 			append(asserting,
 				"sasl.oauthbearer.jwt.retriever.class="+kafkaClasses+"oauthbearer.JwtBearerJwtRetriever")...),
 	} {
-		client := must.Get(OpenClient(o))
+		client := must.Get(OpenClient(o))(t)
 		if got, _ := logIn(server, client); !strings.Contains(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
@@ -179,10 +179,10 @@ func TestOAuthClientObtainsTokenFromEachSupportedSource(t *testing.T) {
 }
 
 func TestUnsecuredTokenNeedsRequiredScopes(t *testing.T) {
-	server := must.Get(OpenServer(options(OAuthBearer, `unsecuredValidatorRequiredScope="a b"`), nil))
+	server := must.Get(OpenServer(options(t, OAuthBearer, `unsecuredValidatorRequiredScope="a b"`), nil))(t)
 	for scopes, want := range map[string]string{"|a|b": "User:alice", "|a": "scopes"} {
-		client := must.Get(OpenClient(options(OAuthBearer,
-			"unsecuredLoginStringClaim_sub=alice unsecuredLoginListClaim_scope="+scopes)))
+		client := must.Get(OpenClient(options(t, OAuthBearer,
+			"unsecuredLoginStringClaim_sub=alice unsecuredLoginListClaim_scope="+scopes)))(t)
 		if got, _ := logIn(server, client); !strings.Contains(got, want) || !IsUnsecured(server) {
 			t.Errorf("got %q, want %q", got, want)
 		}

@@ -21,7 +21,7 @@ import (
 
 // options returns Options for the listener L. entry holds the options of the JAAS entry, and each setting has the form
 // key=value.
-func options(mechanism, entry string, settings ...string) Options {
+func options(t testing.TB, mechanism, entry string, settings ...string) Options {
 	o := Options{Mechanism: mechanism, Listener: "L"}
 	properties := map[string]string{"moldau.sasl.kerberos.conf": os.DevNull}
 	if entry != "" {
@@ -31,7 +31,7 @@ func options(mechanism, entry string, settings ...string) Options {
 		key, value, _ := strings.Cut(setting, "=")
 		properties[key] = value
 	}
-	o.Settings = must.Get(config.ClientSASL(properties, ""))
+	o.Settings = must.Get(config.ClientSASL(properties, ""))(t)
 	return o
 }
 
@@ -51,8 +51,8 @@ type fakeUsers struct {
 	secret     []byte
 }
 
-func newFakeUsers(m scram.Mechanism, salt []byte) fakeUsers {
-	return fakeUsers{credential: must.Get(m.Derive("secret", salt, 5000)), secret: scram.NewSalt()}
+func newFakeUsers(t testing.TB, m scram.Mechanism, salt []byte) fakeUsers {
+	return fakeUsers{credential: must.Get(m.Derive("secret", salt, 5000))(t), secret: scram.NewSalt()}
 }
 
 func (c fakeUsers) Secret() []byte                                         { return c.secret }
@@ -116,10 +116,11 @@ func TestSCRAMLoginAcceptsOnlyValidPasswordsAndTokens(t *testing.T) {
 			{true, "username=other password=its", "User:other"},
 			{true, "username=node password=its", "the password is wrong"},
 		} {
-			users := newFakeUsers(m, scram.NewSalt())
+			users := newFakeUsers(t, m, scram.NewSalt())
 			users.controller = test.controller
-			server := must.Get(OpenServer(options(m.String(), "username=node password=own user_other=its"), users))
-			got, sent := logIn(server, must.Get(OpenClient(options(m.String(), test.entry))))
+			server := must.Get(OpenServer(options(t, m.String(), "username=node password=own user_other=its"),
+				users))(t)
+			got, sent := logIn(server, must.Get(OpenClient(options(t, m.String(), test.entry)))(t))
 			if !strings.Contains(got, test.want) || len(sent) != 2 {
 				t.Fatalf("%v, %s: got %q after %d messages, want %q after 2", m, test.entry, got, len(sent), test.want)
 			}
@@ -137,10 +138,10 @@ func TestSCRAMChallengeDoesNotRevealUnknownUsers(t *testing.T) {
 		"1jk7i6a6z55nrubvsfmo0hr0ab": `^.{32,36},i=5000$`,
 		strings.Repeat("\xff", 48):   `^.{64},i=5000$`,
 	} {
-		users := newFakeUsers(scram.SHA256, []byte(salt))
+		users := newFakeUsers(t, scram.SHA256, []byte(salt))
 		// Get each SCRAM challenge from a new server, to simulate logins at different nodes.
 		challenge := func(user string) string {
-			step := must.Get(OpenServer(options("SCRAM-SHA-256", ""), users)).
+			step := must.Get(OpenServer(options(t, "SCRAM-SHA-256", ""), users))(t).
 				Begin(netip.Addr{})(t.Context(), []byte("n,,n="+user+",r=x"))
 			_, salt, _ := strings.Cut(string(step.Response), ",s=")
 			if !regexp.MustCompile(form).MatchString(salt) {
@@ -156,17 +157,17 @@ func TestSCRAMChallengeDoesNotRevealUnknownUsers(t *testing.T) {
 
 func TestSCRAMSaltsOfUnknownUsersAreUnpredictable(t *testing.T) {
 	saltOf := func(users fakeUsers, message string) string {
-		step := must.Get(OpenServer(options("SCRAM-SHA-256", ""), users)).Begin(netip.Addr{})(t.Context(),
+		step := must.Get(OpenServer(options(t, "SCRAM-SHA-256", ""), users))(t).Begin(netip.Addr{})(t.Context(),
 			[]byte(message))
 		return strings.Split(string(step.Response), ",")[1]
 	}
 	const unknownUser = "n,,n=unknown,r=x"
-	users := newFakeUsers(scram.SHA256, scram.NewSalt())
+	users := newFakeUsers(t, scram.SHA256, scram.NewSalt())
 	decoySalt := saltOf(users, unknownUser)
 	if decoySalt == saltOf(users, unknownUser+",tokenauth=true") {
 		t.Error("an unknown user has the same salt as a token with that ID, which reveals that the user does not exist")
 	}
-	if decoySalt == saltOf(newFakeUsers(scram.SHA256, users.credential.Salt), unknownUser) {
+	if decoySalt == saltOf(newFakeUsers(t, scram.SHA256, users.credential.Salt), unknownUser) {
 		t.Error("the decoy salt does not depend on the cluster secret, which allows offline password guessing")
 	}
 	users.secret = nil
@@ -190,7 +191,7 @@ func TestJAASSectionIsSelectedByListenerAndMechanism(t *testing.T) {
 		inner.KafkaServer { `+plainModule+` required username=inner; };
 		KafkaClient { `+plainModule+` required username=client; };
 		Client { org.apache.zookeeper.server.auth.DigestLoginModule required; };`))
-	settings := must.Get(config.ClientSASL(nil, "-Xmx1g -Djava.security.auth.login.config="+file))
+	settings := must.Get(config.ClientSASL(nil, "-Xmx1g -Djava.security.auth.login.config="+file))(t)
 	for want, o := range map[string]Options{
 		"scram":  {settings, "SCRAM-SHA-512", "L", nil, nil},
 		"plain":  {settings, Plain, "L", nil, nil},
@@ -206,28 +207,28 @@ func TestJAASSectionIsSelectedByListenerAndMechanism(t *testing.T) {
 func TestInvalidSettingsAreReportedWithoutSecrets(t *testing.T) {
 	const jaas, keys = "sasl.jaas.config=" + plainModule, "sasl.oauthbearer.jwks.endpoint.url=https://example.invalid"
 	for want, o := range map[string]Options{
-		"want PLAIN": options("NTLM", ""),
-		"set listener.name.l.plain.sasl.jaas.config=": options(Plain, ""),
-		"semicolon":                options(Plain, "", jaas+` required user_a="hush"`),
-		"more than one":            options(Plain, `user_a="hush"; b required`),
-		"not followed by required": options(Plain, "", jaas+` hush;`),
-		"no value":                 options(Plain, `user_a=a hush`),
-		"not closed":               options(Plain, `user_a="hush`),
-		"file:3: a semicolon": options(Plain, "",
+		"want PLAIN": options(t, "NTLM", ""),
+		"set listener.name.l.plain.sasl.jaas.config=": options(t, Plain, ""),
+		"semicolon":                options(t, Plain, "", jaas+` required user_a="hush"`),
+		"more than one":            options(t, Plain, `user_a="hush"; b required`),
+		"not followed by required": options(t, Plain, "", jaas+` hush;`),
+		"no value":                 options(t, Plain, `user_a=a hush`),
+		"not closed":               options(t, Plain, `user_a="hush`),
+		"file:3: a semicolon": options(t, Plain, "",
 			"moldau.sasl.jaas.file="+writeTempFile(t, []byte("A {\nb required c=hush;\n}"))),
-		"login module com.Ldap":  options(Plain, "", "sasl.jaas.config=com.Ldap required a=hush;"),
-		"handler.class=com.Ldap": options(Plain, "user_a=hush", "sasl.server.callback.handler.class=com.Ldap"),
-		"needs the keys":         options(OAuthBearer, ""),
-		"jwks_uri": options(OAuthBearer, " ",
+		"login module com.Ldap":  options(t, Plain, "", "sasl.jaas.config=com.Ldap required a=hush;"),
+		"handler.class=com.Ldap": options(t, Plain, "user_a=hush", "sasl.server.callback.handler.class=com.Ldap"),
+		"needs the keys":         options(t, OAuthBearer, ""),
+		"jwks_uri": options(t, OAuthBearer, " ",
 			"sasl.server.callback.handler.class="+kafkaClasses+"oauthbearer.OAuthBearerValidatorCallbackHandler"),
-		"keys of the identity provider": options(OAuthBearer, " "),
-		"OAUTHBEARER needs": options(OAuthBearer, "unsecuredLoginStringClaim_sub=a",
+		"keys of the identity provider": options(t, OAuthBearer, " "),
+		"OAUTHBEARER needs": options(t, OAuthBearer, "unsecuredLoginStringClaim_sub=a",
 			"sasl.oauthbearer.jwt.validator.class="+kafkaClasses+"oauthbearer.BrokerJwtValidator"),
-		"jwks.endpoint.url":          options(OAuthBearer, " ", "sasl.oauthbearer.expected.issuer=a"),
-		"expected.audience":          options(OAuthBearer, " ", keys),
-		"expected.issuer":            options(OAuthBearer, " ", keys, "sasl.oauthbearer.expected.audience=a"),
-		"in sasl.enabled.mechanisms": options(GSSAPI, ""),
-		"is not a keytab": options(GSSAPI,
+		"jwks.endpoint.url":          options(t, OAuthBearer, " ", "sasl.oauthbearer.expected.issuer=a"),
+		"expected.audience":          options(t, OAuthBearer, " ", keys),
+		"expected.issuer":            options(t, OAuthBearer, " ", keys, "sasl.oauthbearer.expected.audience=a"),
+		"in sasl.enabled.mechanisms": options(t, GSSAPI, ""),
+		"is not a keytab": options(t, GSSAPI,
 			`principal=a keyTab="`+writeTempFile(t, []byte("\x05\x02\x00\x00\x01\x00hush"))+`"`),
 	} {
 		_, err := OpenServer(o, fakeUsers{})
@@ -242,9 +243,9 @@ func TestInvalidSettingsAreReportedWithoutSecrets(t *testing.T) {
 func FuzzSASLMessages(f *testing.F) {
 	provider := sasltest.New(f)
 	servers := []Server{
-		must.Get(OpenServer(options(Plain, "user_alice="+string(scram.NewSalt())), nil)),
-		must.Get(OpenServer(options("SCRAM-SHA-512", ""), newFakeUsers(scram.SHA512, scram.NewSalt()))),
-		oauthServerOf("file:" + writeTempFile(f, provider.Keys())),
+		must.Get(OpenServer(options(f, Plain, "user_alice="+string(scram.NewSalt())), nil))(f),
+		must.Get(OpenServer(options(f, "SCRAM-SHA-512", ""), newFakeUsers(f, scram.SHA512, scram.NewSalt())))(f),
+		oauthServerOf(f, "file:"+writeTempFile(f, provider.Keys())),
 		newRealm(f, 18).server(),
 	}
 	f.Add([]byte("\x00alice\x00secret"), []byte(`A { b required c="d\101" /* */ e=f; };`))
@@ -281,8 +282,8 @@ func TestServerReadsOnlySmallRegularFiles(t *testing.T) {
 	must.OK(t, os.Truncate(large, 17<<20))
 	for _, file := range []string{os.DevNull, large} {
 		for _, o := range []Options{
-			options(GSSAPI, `principal="kafka/node@EXAMPLE" keyTab="`+file+`"`),
-			options(OAuthBearer, " ", "sasl.oauthbearer.jwks.endpoint.url=file://"+file,
+			options(t, GSSAPI, `principal="kafka/node@EXAMPLE" keyTab="`+file+`"`),
+			options(t, OAuthBearer, " ", "sasl.oauthbearer.jwks.endpoint.url=file://"+file,
 				"sasl.oauthbearer.expected.audience=a", "sasl.oauthbearer.expected.issuer=a"),
 		} {
 			if _, err := OpenServer(o, nil); err == nil || !strings.Contains(err.Error(), "not a regular file") {

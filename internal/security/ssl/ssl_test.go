@@ -32,12 +32,12 @@ func expectError(t *testing.T, label any, err error, want string) {
 
 // handshake runs a TLS handshake. It returns the server's connection state, and the client's error or else the
 // server's.
-func handshake(server *Context, client *tls.Config) (tls.ConnectionState, error) {
-	l := must.Get(net.Listen("tcp", "127.0.0.1:0"))
+func handshake(t testing.TB, server *Context, client *tls.Config) (tls.ConnectionState, error) {
+	l := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
 	defer l.Close()
-	clientConn := tls.Client(must.Get(net.Dial("tcp", l.Addr().String())), client)
+	clientConn := tls.Client(must.Get(net.Dial("tcp", l.Addr().String()))(t), client)
 	defer clientConn.Close()
-	serverConn, done := server.Accept(must.Get(l.Accept())), make(chan error)
+	serverConn, done := server.Accept(must.Get(l.Accept())(t)), make(chan error)
 	defer serverConn.Close()
 	go func() { done <- clientConn.Handshake() }()
 	err := serverConn.Handshake()
@@ -49,7 +49,7 @@ func handshake(server *Context, client *tls.Config) (tls.ConnectionState, error)
 
 func TestLoadStoresCreatedByKeytoolAndOpenSSL(t *testing.T) {
 	t.Chdir("testdata")
-	text := string(must.Get(os.ReadFile("pkcs1.pem")))
+	text := string(must.Get(os.ReadFile("pkcs1.pem"))(t))
 	for name, settings := range map[string][]string{
 		"PKCS#1 with the CA first": {"keystore.location=pkcs1.pem"},
 		"PEM on one line":          {"keystore.key=" + strings.ReplaceAll(text, "\n", " ")},
@@ -76,10 +76,10 @@ func TestLoadStoresCreatedByKeytoolAndOpenSSL(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
-		state, err := handshake(c, c.ClientForHost("localhost"))
+		state, err := handshake(t, c, c.ClientForHost("localhost"))
 		expectError(t, name, err, "")
-		got := must.Get(c.Principal(state))
-		want := "User:" + string(must.Get(os.ReadFile("name.txt")))
+		got := must.Get(c.Principal(state))(t)
+		want := "User:" + string(must.Get(os.ReadFile("name.txt"))(t))
 		if got != want || len(c.KeyStoreCertificates()) != 2 {
 			t.Errorf("%s: got %s with a chain of %d, want %s with a chain of 2",
 				name, got, len(c.KeyStoreCertificates()), want)
@@ -89,7 +89,7 @@ func TestLoadStoresCreatedByKeytoolAndOpenSSL(t *testing.T) {
 
 func TestCACertificateInPrivateKeyChainIsNotTrusted(t *testing.T) {
 	for _, file := range []string{"openssl.p12", "key.jks"} {
-		trusted := must.Get(load("truststore.location=testdata/"+file, "truststore.password=storepass")).Trusted()
+		trusted := must.Get(load("truststore.location=testdata/"+file, "truststore.password=storepass"))(t).Trusted()
 		if len(trusted) != 1 || trusted[0].IsCA {
 			t.Errorf("%s: got %d trusted certificates, want only the leaf", file, len(trusted))
 		}
@@ -139,23 +139,23 @@ func TestMappingRulesConvertSubjectToPrincipal(t *testing.T) {
 		"RULE:^.*$/guest/":                            "guest",
 		"RULE:.*/guest/":                              "guestguest",
 	} {
-		if got, err := must.Get(parseRules(text)).apply(name); got != want || (err != nil) != (want == "") {
+		if got, err := must.Get(parseRules(text))(t).apply(name); got != want || (err != nil) != (want == "") {
 			t.Errorf("%s: got %q, %v; want %q", text, got, err, want)
 		}
 	}
 }
 
-func contextWithCert(a *CA, s Subject, validity time.Duration, more ...string) *Context {
-	return must.Get(load(append(more, "keystore.key="+string(must.Get(a.Issue(s, validity)).PEM()),
-		"truststore.certificates="+string(a.CertificatePEM()))...))
+func contextWithCert(t testing.TB, a *CA, s Subject, validity time.Duration, more ...string) *Context {
+	return must.Get(load(append(more, "keystore.key="+string(must.Get(a.Issue(s, validity))(t).PEM()),
+		"truststore.certificates="+string(a.CertificatePEM()))...))(t)
 }
 
 func TestHandshakeVerifiesCertificates(t *testing.T) {
-	a := must.Get(NewCA("ca", time.Hour))
+	a := must.Get(NewCA("ca", time.Hour))(t)
 	node := Subject{"node", []string{"host", "10.0.0.1"}}
-	good := contextWithCert(a, node, time.Hour)
-	expired := contextWithCert(a, node, -time.Hour)
-	untrusted := contextWithCert(must.Get(NewCA("ca", time.Hour)), node, time.Hour)
+	good := contextWithCert(t, a, node, time.Hour)
+	expired := contextWithCert(t, a, node, -time.Hour)
+	untrusted := contextWithCert(t, must.Get(NewCA("ca", time.Hour))(t), node, time.Hour)
 	for name, test := range map[string]struct {
 		server *Context
 		client *tls.Config
@@ -168,26 +168,26 @@ func TestHandshakeVerifiesCertificates(t *testing.T) {
 		"any name, expired":      {expired, good.ClientWithoutHostCheck("host"), "expired"},
 		"any name, untrusted CA": {untrusted, good.ClientWithoutHostCheck("host"), "unknown authority"},
 		"client certificate used by a server": {
-			contextWithCert(a, Subject{Name: "host"}, time.Hour), good.ClientForHost("host"), "key usage",
+			contextWithCert(t, a, Subject{Name: "host"}, time.Hour), good.ClientForHost("host"), "key usage",
 		},
 		"anonymous": {
-			contextWithCert(a, node, time.Hour, "client.auth=required"), good.Anonymous().ClientForHost("host"),
+			contextWithCert(t, a, node, time.Hour, "client.auth=required"), good.Anonymous().ClientForHost("host"),
 			"didn't provide",
 		},
 		"optional client certificate from an untrusted CA": {
-			contextWithCert(a, node, time.Hour, "client.auth=requested"),
+			contextWithCert(t, a, node, time.Hour, "client.auth=requested"),
 			&tls.Config{InsecureSkipVerify: true, Certificates: untrusted.own}, "unknown authority",
 		},
 	} {
-		_, err := handshake(test.server, test.client)
+		_, err := handshake(t, test.server, test.client)
 		expectError(t, name, err, test.want)
 	}
 }
 
 func TestHandshakeUsesConfiguredVersionsAndCipherSuites(t *testing.T) {
-	a := must.Get(NewCA("ca", time.Hour))
+	a := must.Get(NewCA("ca", time.Hour))(t)
 	with := func(setting string) *Context {
-		return contextWithCert(a, Subject{"node", []string{"node"}}, time.Hour, setting)
+		return contextWithCert(t, a, Subject{"node", []string{"node"}}, time.Hour, setting)
 	}
 	for _, suite := range []string{
 		"TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256", "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384",
@@ -196,7 +196,7 @@ func TestHandshakeUsesConfiguredVersionsAndCipherSuites(t *testing.T) {
 			// Restricting the server to the curve P-256 forces a HelloRetryRequest.
 			server := with("cipher.suites=TLS_DHE_RSA_WITH_AES_256_GCM_SHA384, " + suite)
 			server.server.CurvePreferences = curves
-			state, err := handshake(server, with("").ClientForHost("node"))
+			state, err := handshake(t, server, with("").ClientForHost("node"))
 			if err != nil || tls.CipherSuiteName(state.CipherSuite) != suite {
 				t.Errorf("%s, %v: %s, %v", suite, curves, tls.CipherSuiteName(state.CipherSuite), err)
 			}
@@ -207,14 +207,14 @@ func TestHandshakeUsesConfiguredVersionsAndCipherSuites(t *testing.T) {
 		{"cipher.suites=TLS_AES_256_GCM_SHA384", "enabled.protocols=TLSv1.2", "protocol version"},
 		{"cipher.suites=TLS_AES_128_GCM_SHA256", "cipher.suites=TLS_AES_256_GCM_SHA384", "not among ssl.cipher.suites"},
 	} {
-		_, err := handshake(with(test[0]), with(test[1]).ClientForHost("node"))
+		_, err := handshake(t, with(test[0]), with(test[1]).ClientForHost("node"))
 		expectError(t, test, err, test[2])
 	}
 }
 
 // Name must handle arbitrary input, because subjects of untrusted certificates are logged.
 func FuzzDistinguishedName(f *testing.F) {
-	f.Add(must.Get(ReadCertificates("testdata/aes.pem", ""))[0].RawSubject, "RULE:^CN=(.*?),.*$/$1/L,DEFAULT")
+	f.Add(must.Get(ReadCertificates("testdata/aes.pem", ""))(f)[0].RawSubject, "RULE:^CN=(.*?),.*$/$1/L,DEFAULT")
 	f.Fuzz(func(_ *testing.T, raw []byte, text string) {
 		all, _ := parseRules(text)
 		_, _ = all.apply(Name(raw))
@@ -222,8 +222,8 @@ func FuzzDistinguishedName(f *testing.F) {
 }
 
 func TestErrorsForUnsupportedStoresAndCertificatesIncludeHint(t *testing.T) {
-	ca := must.Get(NewCA("ca", time.Hour))
-	node := contextWithCert(ca, Subject{"node", []string{"host"}}, time.Hour)
+	ca := must.Get(NewCA("ca", time.Hour))(t)
+	node := contextWithCert(t, ca, Subject{"node", []string{"host"}}, time.Hour)
 	for want, data := range map[string][]byte{"JCEKS": {0xce, 0xce, 0xce, 0xce, 0}, "in DER": node.Trusted()[0].Raw} {
 		_, err := decodeStore(data, passwords{})
 		expectError(t, want, err, want)
@@ -243,7 +243,7 @@ func TestErrorsForUnsupportedStoresAndCertificatesIncludeHint(t *testing.T) {
 }
 
 func TestRulesConvertCaseAsJavaDoes(t *testing.T) {
-	all := must.Get(parseRules("RULE:^CN=(.*)$/$1/L,RULE:^OU=(.*)$/$1/U"))
+	all := must.Get(parseRules("RULE:^CN=(.*)$/$1/L,RULE:^OU=(.*)$/$1/U"))(t)
 	for name, want := range map[string]string{"CN=ADM\u0130N": "admi\u0307n", "OU=stra\u00dfe": "STRASSE"} {
 		if got, err := all.apply(name); got != want {
 			t.Errorf("%s: got %q, %v; want %q", name, got, err, want)

@@ -15,7 +15,7 @@ func TestSchemaIDsAreKeptAndNeverReusedInFailoverAndFailback(t *testing.T) {
 	a, b := start(t, 1)[0], servicetest.Start(t, service.Services{Definition()}, 1)[0]
 	post := func(n *servicetest.Node, name string) string {
 		text := fmt.Sprintf(`{"type":"fixed","name":%q,"size":1}`, name)
-		return send(n.Registry, fmt.Sprintf(`POST /subjects/%s/versions {"schema":%q}`, name, text))
+		return send(t, n.Registry, fmt.Sprintf(`POST /subjects/%s/versions {"schema":%q}`, name, text))
 	}
 	names := map[int]string{}
 	register := func(n *servicetest.Node, name string) (id int) {
@@ -28,14 +28,14 @@ func TestSchemaIDsAreKeptAndNeverReusedInFailoverAndFailback(t *testing.T) {
 	}
 	awaitReadOnlyCopy := func(n *servicetest.Node, id int) {
 		must.Eventually(t, "the copy of "+names[id], func() bool {
-			return strings.Contains(send(n.Registry, fmt.Sprint("GET /schemas/ids/", id)), names[id])
+			return strings.Contains(send(t, n.Registry, fmt.Sprint("GET /schemas/ids/", id)), names[id])
 		})
 		expect(t, post(n, names[id]), fmt.Sprint(`200 {"id":`, id)) // Serializers register existing schemas.
 		expect(t, post(n, "refused"), `422 {"error_code":42205`)
 		expect(t, post(n, "refused"), "read-only because the mirror east")
 	}
 
-	expect(t, send(b.Registry, "GET /subjects"), "200 []")
+	expect(t, send(t, b.Registry, "GET /subjects"), "200 []")
 	mirror := mirrortest.Create(t, connect(t, b), a.Kafka)
 	awaitReadOnlyCopy(b, register(a, "first"))
 	mirror.FailOver()
@@ -43,7 +43,7 @@ func TestSchemaIDsAreKeptAndNeverReusedInFailoverAndFailback(t *testing.T) {
 
 	mirror = mirrortest.FailBack(t, connect(t, a), b.Kafka)
 	awaitReadOnlyCopy(a, second)
-	expect(t, send(a.Registry, fmt.Sprint("GET /schemas/ids/", lost)), "40403")
+	expect(t, send(t, a.Registry, fmt.Sprint("GET /schemas/ids/", lost)), "40403")
 	mirror.FailOver()
 	register(b, "late")
 	register(a, "third")

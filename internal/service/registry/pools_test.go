@@ -43,9 +43,9 @@ func writeStale(t *testing.T, r *registry, handle func(*call) (any, error)) (any
 
 func TestRetriedWriteDoesNotWaitForCPULimit(t *testing.T) {
 	base, opened := startAndCaptureRegistry(t)
-	expect(t, send(base, `PUT /config {"compatibility":"FULL"}`), "200")
+	expect(t, send(t, base, `PUT /config {"compatibility":"FULL"}`), "200")
 	r := <-opened
-	defer must.Get(r.cpuPool.Acquire(t.Context(), math.MaxInt64)).Release()
+	defer must.Get(r.cpuPool.Acquire(t.Context(), math.MaxInt64))(t).Release()
 	if _, err := writeStale(t, r, func(c *call) (any, error) { return nil, c.beginStep() }); err != nil {
 		t.Error(err)
 	}
@@ -53,7 +53,7 @@ func TestRetriedWriteDoesNotWaitForCPULimit(t *testing.T) {
 
 func TestSlowWriteReleasesWriteLockAndIsRetried(t *testing.T) {
 	base, opened := startAndCaptureRegistry(t)
-	expect(t, send(base, `PUT /config {"compatibility":"FULL"}`), "200")
+	expect(t, send(t, base, `PUT /config {"compatibility":"FULL"}`), "200")
 	r, decisions := <-opened, 0
 	_, err := writeStale(t, r, func(c *call) (any, error) {
 		decisions++
@@ -72,14 +72,14 @@ func TestSlowWriteReleasesWriteLockAndIsRetried(t *testing.T) {
 	if err != nil || decisions != 2 {
 		t.Errorf("got %d handler runs and error %v, want 2 runs and no error", decisions, err)
 	}
-	expect(t, send(base, "GET /config"), "NONE")
+	expect(t, send(t, base, "GET /config"), "NONE")
 }
 
 func TestSchemaIDValidationWaitsForCPUOnlyIfSchemaIsNotCached(t *testing.T) {
 	base, opened := startAndCaptureRegistry(t)
 	for _, name := range []string{"A", "B"} {
 		text := fmt.Sprintf(`{"type":"fixed","name":%q,"size":1}`, name)
-		expect(t, send(base, fmt.Sprintf(`POST /subjects/%s/versions {"schema":%q}`, name, text)), "200")
+		expect(t, send(t, base, fmt.Sprintf(`POST /subjects/%s/versions {"schema":%q}`, name, text)), "200")
 	}
 	r := <-opened
 	r.parsed.Clear()
@@ -94,7 +94,7 @@ func TestSchemaIDValidationWaitsForCPUOnlyIfSchemaIsNotCached(t *testing.T) {
 	if found, err := inspect(time.Minute, 1); found.Count != 0 || err != nil {
 		t.Errorf("with a free pool: got %v and error %v, want no findings", found, err)
 	}
-	defer must.Get(r.cpuPool.Acquire(t.Context(), math.MaxInt64)).Release()
+	defer must.Get(r.cpuPool.Acquire(t.Context(), math.MaxInt64))(t).Release()
 	if found, err := inspect(time.Minute, 1); found.Count != 0 || err != nil {
 		t.Errorf("cached schema with a full pool: got %v and error %v, want no findings", found, err)
 	}

@@ -39,26 +39,26 @@ func start(t *testing.T, n int, settings ...string) []*servicetest.Node {
 }
 
 func connect(t *testing.T, n *servicetest.Node, opts ...kgo.Opt) *kgo.Client {
-	client := must.Get(kgo.NewClient(append(opts, kgo.SeedBrokers(n.Kafka))...))
+	client := must.Get(kgo.NewClient(append(opts, kgo.SeedBrokers(n.Kafka))...))(t)
 	t.Cleanup(client.Close)
 	return client
 }
 
 // send sends a request of the form "METHOD /path body", and returns the status and the response body. The prefix "8 "
 // makes it act as a client of version 8. Text in backquotes in the body is converted to a JSON string.
-func send(base, line string) string {
+func send(t testing.TB, base, line string) string {
 	line, modern := strings.CutPrefix(strings.TrimSpace(line), "8 ")
 	words := append(strings.SplitN(line, " ", 3), "")
 	parts := strings.Split(words[2], "`")
 	for i := 1; i < len(parts); i += 2 {
 		parts[i] = string(schema.AppendQuoted(nil, parts[i]))
 	}
-	req := must.Get(http.NewRequest(words[0], base+words[1], strings.NewReader(strings.Join(parts, ""))))
+	req := must.Get(http.NewRequest(words[0], base+words[1], strings.NewReader(strings.Join(parts, ""))))(t)
 	req.Header.Set("Confluent-Accept-Unknown-Properties", fmt.Sprint(modern))
-	resp := must.Get(servicetest.Client.Do(req))
+	resp := must.Get(servicetest.Client.Do(req))(t)
 	defer resp.Body.Close()
 	return strings.TrimSpace(fmt.Sprintf("%d %s",
-		resp.StatusCode, timestamps.ReplaceAll(must.Get(io.ReadAll(resp.Body)), []byte(`"ts":0`))))
+		resp.StatusCode, timestamps.ReplaceAll(must.Get(io.ReadAll(resp.Body))(t), []byte(`"ts":0`))))
 }
 
 var timestamps = regexp.MustCompile(`"ts":\d+`)
@@ -74,16 +74,16 @@ func TestAPIResponsesMatchGoldenFile(t *testing.T) {
 	node := start(t, 1)[0]
 	datadriven.RunTest(t, "testdata/api", func(_ *testing.T, d *datadriven.TestData) (responses string) {
 		for line := range strings.Lines(d.Input) {
-			responses += send(node.Registry, line) + "\n"
+			responses += send(t, node.Registry, line) + "\n"
 		}
 		return responses
 	})
-	expect(t, send(node.Registry, "POST /subjects/large/versions {\"schema\":`{\"type\":\"int\",\"a\":\""+
+	expect(t, send(t, node.Registry, "POST /subjects/large/versions {\"schema\":`{\"type\":\"int\",\"a\":\""+
 		strings.Repeat("a", 1100_000)+"\"}`}"), "raise its max.message.bytes")
 }
 
 func TestEveryRouteIsDocumented(t *testing.T) {
-	page := string(must.Get(os.ReadFile("../../../docs/reference/registry-api.md")))
+	page := string(must.Get(os.ReadFile("../../../docs/reference/registry-api.md"))(t))
 	for _, r := range routes() {
 		if name := "`" + r.method + " /" + strings.Join(r.path, "/") + "`"; !strings.Contains(page, name) {
 			t.Error(name, "is missing from docs/reference/registry-api.md")
@@ -100,18 +100,18 @@ func TestLeaderAcceptsOnlyOneBatchPerOffset(t *testing.T) {
 	}
 	var stale *snapshot
 	must.Eventually(t, "the first write", func() bool {
-		stale = must.Get(s.catchUp(ctx))
-		return must.Get(s.append(ctx, stale, []catalog.Record{mode("IMPORT")}))
+		stale = must.Get(s.catchUp(ctx))(t)
+		return must.Get(s.append(ctx, stale, []catalog.Record{mode("IMPORT")}))(t)
 	})
 	for range 10 { // Write more batches than the partition leader retains per producer for deduplication.
-		must.Get(s.append(ctx, must.Get(s.catchUp(ctx)), []catalog.Record{mode("READWRITE")}))
+		must.Get(s.append(ctx, must.Get(s.catchUp(ctx))(t), []catalog.Record{mode("READWRITE")}))(t)
 	}
 	for _, late := range [][]catalog.Record{{mode("READONLY")}, {mode("READONLY"), mode("READONLY")}} {
-		if err := stale.produceAt(ctx, stale.end, late); err != nil || must.Get(s.append(ctx, stale, late)) {
+		if err := stale.produceAt(ctx, stale.end, late); err != nil || must.Get(s.append(ctx, stale, late))(t) {
 			t.Errorf("a stale batch was reported as appended, error %v", err)
 		}
 	}
-	if at := must.Get(s.catchUp(ctx)); at.end != 11 || at.Mode("") != catalog.ReadWrite {
+	if at := must.Get(s.catchUp(ctx))(t); at.end != 11 || at.Mode("") != catalog.ReadWrite {
 		t.Errorf("got end offset %d and mode %s, want 11 and READWRITE", at.end, at.Mode(""))
 	}
 }
@@ -125,17 +125,17 @@ func TestCopiedClusterSkipsSchemaIDsOnce(t *testing.T) {
 	}}
 	var ids []int32
 	register := func(subject catalog.Subject) {
-		node := must.Get(broker.Start(ctx, cfg))
+		node := must.Get(broker.Start(ctx, cfg))(t)
 		defer node.Shutdown(ctx)
-		cl := must.Get(kgo.NewClient(kgo.SeedBrokers(node.Addr("PLAINTEXT").String())))
+		cl := must.Get(kgo.NewClient(kgo.SeedBrokers(node.Addr("PLAINTEXT").String())))(t)
 		defer cl.Close()
 		s, id := newStore(cl, logger), int32(0)
 		content := catalog.Content{Schema: fmt.Sprintf(`{"type":"fixed","name":"%s","size":1}`, subject)}
 		must.Eventually(t, "the registration", func() bool {
-			base := must.Get(s.catchUp(ctx))
+			base := must.Get(s.catchUp(ctx))(t)
 			view := &catalog.View{State: base.State, Parse: schema.Parse}
-			id = must.Get(view.Register(subject, catalog.Proposal{Content: content})).ID
-			return must.Get(s.append(ctx, base, view.Records()))
+			id = must.Get(view.Register(subject, catalog.Proposal{Content: content}))(t).ID
+			return must.Get(s.append(ctx, base, view.Records()))(t)
 		})
 		ids = append(ids, id)
 	}
@@ -155,15 +155,15 @@ func TestWriteIsNotBasedOnRecordsThatTheTopicHasLost(t *testing.T) {
 	s, other := newStore(b.Client(), logger), newStore(b.Client(), logger)
 	write := func(s *store, base *snapshot, mode string) bool {
 		r := catalog.Record{Key: []byte(`{"keytype":"MODE","magic":0}`), Value: []byte(`{"mode":"` + mode + `"}`)}
-		return must.Get(s.append(ctx, base, []catalog.Record{r}))
+		return must.Get(s.append(ctx, base, []catalog.Record{r}))(t)
 	}
-	write(s, must.Get(s.catchUp(ctx)), "IMPORT")
+	write(s, must.Get(s.catchUp(ctx))(t), "IMPORT")
 	for _, mode := range []catalog.Mode{"READONLY", "READWRITE"} {
-		lost := must.Get(s.catchUp(ctx))
+		lost := must.Get(s.catchUp(ctx))(t)
 		b.PowerFailure()
 		b.Start()
-		write(other, must.Get(other.catchUp(ctx)), string(mode))
-		if at := must.Get(s.catchUp(ctx)); at.end != lost.end || at.Mode("") != mode {
+		write(other, must.Get(other.catchUp(ctx))(t), string(mode))
+		if at := must.Get(s.catchUp(ctx))(t); at.end != lost.end || at.Mode("") != mode {
 			t.Fatalf("got the end offset %d and the mode %s, want %d and %s", at.end, at.Mode(""), lost.end, mode)
 		}
 		if write(s, lost, "IMPORT") {
@@ -174,14 +174,14 @@ func TestWriteIsNotBasedOnRecordsThatTheTopicHasLost(t *testing.T) {
 
 func TestSchemasTopicIsNotCreatedByReadsAndMustBeCompacted(t *testing.T) {
 	node := start(t, 1)[0]
-	expect(t, send(node.Registry, "GET /schemas/ids/1"), "40403")
-	must.Get(kadm.NewClient(connect(t, node)).CreateTopic(t.Context(), 1, 1, nil, "_schemas"))
-	expect(t, send(node.Registry, "PUT /config {}"), "cleanup.policy=delete")
+	expect(t, send(t, node.Registry, "GET /schemas/ids/1"), "40403")
+	must.Get(kadm.NewClient(connect(t, node)).CreateTopic(t.Context(), 1, 1, nil, "_schemas"))(t)
+	expect(t, send(t, node.Registry, "PUT /config {}"), "cleanup.policy=delete")
 }
 
 func TestWritesAreRejectedWhileConfluentRegistryRuns(t *testing.T) {
 	node, ctx := start(t, 1, "offsets.topic.num.partitions=1")[0], t.Context()
-	expect(t, send(node.Registry, `PUT /config {"compatibility":"FULL"}`), "200 ")
+	expect(t, send(t, node.Registry, `PUT /config {"compatibility":"FULL"}`), "200 ")
 	other := connect(t, node)
 	join := &kmsg.JoinGroupRequest{
 		Group: "theirs", InstanceID: new("one"), SessionTimeoutMillis: 600_000, RebalanceTimeoutMillis: 600_000,
@@ -193,40 +193,40 @@ func TestWritesAreRejectedWhileConfluentRegistryRuns(t *testing.T) {
 	})
 	// Writes are still allowed, because the simulated Confluent registry has not written to _schemas yet and may be
 	// using a different topic.
-	expect(t, send(node.Registry, `PUT /config {"compatibility":"NONE"}`), "200 ")
+	expect(t, send(t, node.Registry, `PUT /config {"compatibility":"NONE"}`), "200 ")
 	must.Get(other.ProduceSync(ctx,
-		&kgo.Record{Topic: "_schemas", Key: []byte(`{"keytype":"NOOP","magic":0}`)}).First())
-	expect(t, send(node.Registry, `PUT /config {"compatibility":"FULL"}`), "group theirs")
-	expect(t, send(node.Registry, "GET /config"), "NONE")
-	must.Get(kadm.NewClient(other).LeaveGroup(ctx, kadm.LeaveGroup("theirs").InstanceIDs("one")))
-	expect(t, send(node.Registry, `PUT /config {"compatibility":"FULL"}`), "200 ")
+		&kgo.Record{Topic: "_schemas", Key: []byte(`{"keytype":"NOOP","magic":0}`)}).First())(t)
+	expect(t, send(t, node.Registry, `PUT /config {"compatibility":"FULL"}`), "group theirs")
+	expect(t, send(t, node.Registry, "GET /config"), "NONE")
+	must.Get(kadm.NewClient(other).LeaveGroup(ctx, kadm.LeaveGroup("theirs").InstanceIDs("one")))(t)
+	expect(t, send(t, node.Registry, `PUT /config {"compatibility":"FULL"}`), "200 ")
 }
 
 func TestRegistryURLForwardingLoopIsDetected(t *testing.T) {
 	proxy := httptest.NewUnstartedServer(nil)
 	defer proxy.Close()
 	node := start(t, 1, "moldau.registry.url=http://"+proxy.Listener.Addr().String())[0]
-	proxy.Config.Handler = httputil.NewSingleHostReverseProxy(must.Get(url.Parse(node.Registry)))
+	proxy.Config.Handler = httputil.NewSingleHostReverseProxy(must.Get(url.Parse(node.Registry))(t))
 	proxy.Start()
-	expect(t, send(node.Registry, "GET /subjects"), "508 ")
+	expect(t, send(t, node.Registry, "GET /subjects"), "508 ")
 }
 
 func TestUnauthorizedRegistryReportsRequiredACLs(t *testing.T) {
 	node := start(t, 1, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer")[0]
-	expect(t, send(node.Registry, "GET /subjects"), "super.users")
+	expect(t, send(t, node.Registry, "GET /subjects"), "super.users")
 }
 
 func TestSchemaListWithInlinedReferencesHasSizeLimit(t *testing.T) {
 	base := start(t, 1)[0].Registry
-	expect(t, send(base, "POST /subjects/large/versions "+
+	expect(t, send(t, base, "POST /subjects/large/versions "+
 		"{\"schema\":`{\"type\":\"fixed\",\"name\":\"F\",\"size\":1,\"doc\":\""+strings.Repeat("a", 900_000)+"\"}`}"),
 		"200")
 	for i := range 5 {
-		expect(t, send(base, fmt.Sprint("POST /subjects/s",
+		expect(t, send(t, base, fmt.Sprint("POST /subjects/s",
 			i, `/versions {"schema":"\"F\"","references":[{"name":"F","subject":"large","version":1}]}`)), "200")
 	}
-	expect(t, send(base, "GET /schemas?format=resolved"), "limit=4")
-	expect(t, send(base, "GET /schemas?format=resolved&limit=4"), "200 [{")
+	expect(t, send(t, base, "GET /schemas?format=resolved"), "limit=4")
+	expect(t, send(t, base, "GET /schemas?format=resolved&limit=4"), "200 [{")
 }
 
 func TestJSONStringsAndNumbersAreConvertedAsInConfluentRegistry(t *testing.T) {
@@ -238,23 +238,23 @@ func TestJSONStringsAndNumbersAreConvertedAsInConfluentRegistry(t *testing.T) {
 		{`PUT /config/a {"normalize":"true"}`, "200"},
 		{"GET /config/a", `"normalize":true`},
 	} {
-		expect(t, send(base, c[0]), c[1])
+		expect(t, send(t, base, c[0]), c[1])
 	}
 }
 
 func TestAuthorizationPrecedesSchemaParsing(t *testing.T) {
 	base, opened := startAndCaptureRegistry(t, securedSettings...)
 	alice := strings.Replace(base, "//", "//alice:p@", 1)
-	must.Eventually(t, "the registry", func() bool { return send(alice, "GET /subjects") == "200 []" })
+	must.Eventually(t, "the registry", func() bool { return send(t, alice, "GET /subjects") == "200 []" })
 	// Acquire the whole semaphore that limits CPU-intensive work, so that any attempt to parse a schema would block.
-	defer must.Get((<-opened).cpuPool.Acquire(t.Context(), math.MaxInt64)).Release()
-	expect(t, send(alice, `POST /subjects/a/versions {"schema":"\"int\""}`), "403")
+	defer must.Get((<-opened).cpuPool.Acquire(t.Context(), math.MaxInt64))(t).Release()
+	expect(t, send(t, alice, `POST /subjects/a/versions {"schema":"\"int\""}`), "403")
 }
 
 func TestReadOnlySettingRejectsWrites(t *testing.T) {
 	node := start(t, 1, "moldau.http.read.only=true")[0]
-	expect(t, send(node.Registry, "POST /subjects/a/versions {\"schema\":`\"int\"`}"), "moldau.http.read.only")
-	expect(t, send(node.Registry, "POST /compatibility/subjects/a/versions {\"schema\":`\"int\"`}"), "200")
+	expect(t, send(t, node.Registry, "POST /subjects/a/versions {\"schema\":`\"int\"`}"), "moldau.http.read.only")
+	expect(t, send(t, node.Registry, "POST /compatibility/subjects/a/versions {\"schema\":`\"int\"`}"), "200")
 }
 
 // securedSettings configure a node with the super user root and the user alice, who has no ACLs.
@@ -277,7 +277,7 @@ func startSecured(t *testing.T) (node *servicetest.Node, root, alice string, all
 	admin := kadm.NewClient(connect(t, node, kgo.SASL(plain.Auth{User: "root", Pass: "p"}.AsMechanism())))
 	return node, root, alice, func(topic string, operations ...kmsg.ACLOperation) {
 		acls := kadm.NewACLs().Allow("User:alice").Topics(topic).ResourcePatternType(kadm.ACLPatternLiteral)
-		must.Get(admin.CreateACLs(t.Context(), acls.Operations(operations...)))
+		must.Get(admin.CreateACLs(t.Context(), acls.Operations(operations...)))(t)
 	}
 }
 
@@ -285,10 +285,10 @@ func TestSubjectsUseACLsOfTheirTopic(t *testing.T) {
 	node, root, alice, allow := startSecured(t)
 	allow("orders", write, configure)
 	must.Eventually(t, "the ACLs", func() bool {
-		return strings.HasPrefix(send(alice, `PUT /config/orders-key {"alias":"wages-value"}`), "200")
+		return strings.HasPrefix(send(t, alice, `PUT /config/orders-key {"alias":"wages-value"}`), "200")
 	})
-	expect(t, send(root, `POST /subjects/wages-value/versions {"schema":"\"long\""}`), `{"id":1}`)
-	expect(t, send(node.Registry, "GET /subjects"), "401")
+	expect(t, send(t, root, `POST /subjects/wages-value/versions {"schema":"\"long\""}`), `{"id":1}`)
+	expect(t, send(t, node.Registry, "GET /subjects"), "401")
 	for _, c := range [][2]string{
 		{`POST /subjects/orders-value/versions {"schema":"\"int\""}`, `{"id":2}`},
 		{"GET /schemas/ids/2", "200"},
@@ -307,7 +307,7 @@ func TestSubjectsUseACLsOfTheirTopic(t *testing.T) {
 		{"PUT /config {}", "ALTER_CONFIGS on cluster"},
 		{`PUT /mode/orders-value?force=true {"mode":"IMPORT"}`, "ALTER_CONFIGS on cluster"},
 	} {
-		expect(t, send(alice, c[0]), c[1])
+		expect(t, send(t, alice, c[0]), c[1])
 	}
 }
 
@@ -339,7 +339,7 @@ func TestProduceValidatesSchemaIDs(t *testing.T) {
 		ids[name] = must.Get((&kmsg.CreateTopicsRequest{
 			TimeoutMillis: 60_000,
 			Topics:        []kmsg.CreateTopicsRequestTopic{topic},
-		}).RequestWith(t.Context(), client)).Topics[0].TopicID
+		}).RequestWith(t.Context(), client))(t).Topics[0].TopicID
 	}
 	// produce sends a batch and returns the error code and record errors of the response as text. Each payload is used
 	// as both the key and the value of one record.
@@ -361,7 +361,7 @@ func TestProduceValidatesSchemaIDs(t *testing.T) {
 			}},
 		}
 		must.Eventually(t, "a final produce response", func() bool {
-			p := must.Get(req.RequestWith(t.Context(), client.Broker(1))).Topics[0].Partitions[0]
+			p := must.Get(req.RequestWith(t.Context(), client.Broker(1)))(t).Topics[0].Partitions[0]
 			outcome = fmt.Sprint("code ", p.ErrorCode)
 			for _, r := range p.ErrorRecords {
 				outcome += fmt.Sprintf(" [%d] %s", r.RelativeOffset, *r.ErrorMessage)
@@ -375,10 +375,10 @@ func TestProduceValidatesSchemaIDs(t *testing.T) {
 	expect(t, produce("orders", nil, id(1)),
 		"code 87 [0] Record 0: its value has the schema id 1, which the registry does not know")
 	// A schema that is registered through the other node is accepted by this node immediately.
-	registered := send(nodes[1].Registry, `8 POST /subjects/orders-value/versions {"schema":"\"int\""}`)
+	registered := send(t, nodes[1].Registry, `8 POST /subjects/orders-value/versions {"schema":"\"int\""}`)
 	expect(t, produce("orders", nil, id(1, 2), nil, id(1)), "code 0")
 	for _, subject := range []string{"p.B", "both-p.A"} {
-		expect(t, send(nodes[1].Registry, "POST /subjects/"+subject+
+		expect(t, send(t, nodes[1].Registry, "POST /subjects/"+subject+
 			`/versions {"schemaType":"PROTOBUF","schema":"package p; message A {} message B {}"}`), `{"id":2}`)
 	}
 	expect(t, produce("orders", nil, id(1), id(2), id(1)),
@@ -393,5 +393,5 @@ func TestProduceValidatesSchemaIDs(t *testing.T) {
 	expect(t, produce("named", nil, id(2, 2, 2), id(2, 0)), unregistered)
 	expect(t, produce("both", nil, id(2, 0), id(2, 2, 2)), unregistered)
 	expect(t, produce("counted", nil, []byte("x"), nil, []byte("y")), "code 0")
-	expect(t, send(nodes[0].Console, "GET /metrics"), `moldau_schema_invalid_records_total{topic="counted"} 2`)
+	expect(t, send(t, nodes[0].Console, "GET /metrics"), `moldau_schema_invalid_records_total{topic="counted"} 2`)
 }

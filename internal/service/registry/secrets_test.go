@@ -20,7 +20,7 @@ func TestNoRouteRevealsSecretNames(t *testing.T) {
 		record    = `{"schema":"{\"type\":\"record\",\"name\":\"Secret\",\"fields\":[]}"}`
 		referring = `{"schema":"[\"int\",\"F\"]","references":[{"name":"F","subject":"own-value","version":1}]}`
 	)
-	registered := send(root, "8 POST /subjects/secret-value/versions "+record)
+	registered := send(t, root, "8 POST /subjects/secret-value/versions "+record)
 	guid := regexp.MustCompile(`[-0-9a-f]{36}`).FindString(registered)
 	for _, request := range []string{
 		`POST /subjects/own-value/versions {"schema":"{\"type\":\"fixed\",\"name\":\"F\",\"size\":1}"}`,
@@ -31,7 +31,7 @@ func TestNoRouteRevealsSecretNames(t *testing.T) {
 		`PUT /config/alias {"alias":"secret-value"}`,
 		`PUT /config/secret-alias {"alias":"own-value"}`,
 	} {
-		expect(t, send(root, request), "200 ")
+		expect(t, send(t, root, request), "200 ")
 	}
 	placeholders := map[string][]string{
 		"{id}": {"1", "2", "3"}, "{guid}": {guid}, "{version}": {"1"}, "{context}": {".known"},
@@ -46,7 +46,7 @@ func TestNoRouteRevealsSecretNames(t *testing.T) {
 			for _, path := range expand([]string{"", "/contexts/.known"}, route.path, placeholders) {
 				for _, query := range queries {
 					request := "8 " + route.method + " " + path + query + ` {"schema":"\"int\""}`
-					if response := send(alice, request); strings.Contains(strings.ToLower(response), "secret") {
+					if response := send(t, alice, request); strings.Contains(strings.ToLower(response), "secret") {
 						t.Errorf("%s: %s", request, response)
 					}
 				}
@@ -57,24 +57,24 @@ func TestNoRouteRevealsSecretNames(t *testing.T) {
 	if testtier.IsFull() {
 		callAllRoutes()
 	}
-	expect(t, send(alice, "GET /contexts"), `["."]`)
-	expect(t, send(root, "GET /contexts"), `[".",".known",".secret",".secret-empty"]`)
+	expect(t, send(t, alice, "GET /contexts"), `["."]`)
+	expect(t, send(t, root, "GET /contexts"), `[".",".known",".secret",".secret-empty"]`)
 
 	// A permission on one topic must not reveal the names of other topics.
 	allow("own", read)
-	must.Eventually(t, "the ACL", func() bool { return strings.Contains(send(alice, "GET /subjects"), "own-value") })
+	must.Eventually(t, "the ACL", func() bool { return strings.Contains(send(t, alice, "GET /subjects"), "own-value") })
 	callAllRoutes()
-	expect(t, send(alice, "GET /subjects/own-value/versions/1/referencedby"), "200 []")
-	expect(t, send(root, "POST /subjects/:.known:own-value/versions "+record), `{"id":1}`)
-	expect(t, send(alice, "GET /contexts"), `[".",".known"]`)
-	expect(t, send(alice, "GET /contexts?schemaId=2"), `200 ["."]`)
-	expect(t, send(alice, "GET /contexts?schemaId=1"), "403 ")
-	expect(t, send(root, "GET /contexts?schemaId="+guid), `[".",".known",".secret"]`)
+	expect(t, send(t, alice, "GET /subjects/own-value/versions/1/referencedby"), "200 []")
+	expect(t, send(t, root, "POST /subjects/:.known:own-value/versions "+record), `{"id":1}`)
+	expect(t, send(t, alice, "GET /contexts"), `[".",".known"]`)
+	expect(t, send(t, alice, "GET /contexts?schemaId=2"), `200 ["."]`)
+	expect(t, send(t, alice, "GET /contexts?schemaId=1"), "403 ")
+	expect(t, send(t, root, "GET /contexts?schemaId="+guid), `[".",".known",".secret"]`)
 
 	// If the caller may describe the topic, the error names the topic that needs the ACL.
 	allow("secret", kmsg.ACLOperationDescribe)
 	must.Eventually(t, "the ACL", func() bool {
-		return strings.Contains(send(alice, "GET /schemas/ids/1"), "on topic secret")
+		return strings.Contains(send(t, alice, "GET /schemas/ids/1"), "on topic secret")
 	})
 }
 

@@ -2,6 +2,7 @@ package servicetest
 
 import (
 	"crypto/tls"
+	"testing"
 	"time"
 
 	"moldau.dev/moldau/internal/base/must"
@@ -9,10 +10,13 @@ import (
 )
 
 // CA issues the certificates of a test cluster and of its clients. All of them are valid for 127.0.0.1.
-type CA struct{ ca *ssl.CA }
+type CA struct {
+	t  testing.TB
+	ca *ssl.CA
+}
 
 // NewCA returns a new CA. All such CAs have the same name.
-func NewCA() *CA { return &CA{must.Get(ssl.NewCA("test", time.Hour))} }
+func NewCA(t testing.TB) *CA { return &CA{t, must.Get(ssl.NewCA("test", time.Hour))(t)} }
 
 // Stores returns the ssl.* properties of a client with the given common name. Without a name, it has no certificate.
 func (c *CA) Stores(name string) map[string]string {
@@ -20,7 +24,7 @@ func (c *CA) Stores(name string) map[string]string {
 		"ssl.truststore.type": "PEM", "ssl.truststore.certificates": string(c.ca.CertificatePEM()),
 	}
 	if name != "" {
-		identity := must.Get(c.ca.Issue(ssl.Subject{Name: name, Hosts: []string{"127.0.0.1"}}, time.Hour))
+		identity := must.Get(c.ca.Issue(ssl.Subject{Name: name, Hosts: []string{"127.0.0.1"}}, time.Hour))(c.t)
 		stores["ssl.keystore.type"], stores["ssl.keystore.key"] = "PEM", string(identity.PEM())
 		stores["ssl.keystore.certificate.chain"] = string(identity.CertificatePEM())
 	}
@@ -30,7 +34,7 @@ func (c *CA) Stores(name string) map[string]string {
 // Client returns the TLS configuration of a client with the given Stores.
 func (c *CA) Client(name string) *tls.Config {
 	stores := c.Stores(name)
-	return must.Get(ssl.Load(func(key string) string { return stores[key] })).Client()
+	return must.Get(ssl.Load(func(key string) string { return stores[key] }))(c.t).Client()
 }
 
 // MutualTLS returns settings for Start with which the only client listener requires certificates, and the services use

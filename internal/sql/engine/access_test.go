@@ -403,9 +403,9 @@ func TestRewriteOfATableNeedsNoMemoryOfQueriesAndReportsItsWait(t *testing.T) {
 	withFixture(t, func(t *testing.T, f *fixture) {
 		a := f.start("a")
 		id := a.exec(createOrders, createTotals).QueryID
-		memory := must.Get(a.engine.memory.TryAcquire(fair.Client{Principal: "bob"}, 240<<20))
+		memory := must.Get(a.engine.memory.TryAcquire(fair.Client{Principal: "bob"}, 240<<20))(t)
 		defer memory.Release()
-		release := must.Get(a.engine.rewrites.acquire(t.Context(), "alice"))
+		release := must.Get(a.engine.rewrites.acquire(t.Context(), "alice"))(t)
 		a.exec(strings.Replace(createTotals, "SUM(n)", "SUM(n) * 2", 1))
 		time.Sleep(rewriteWait + 5*time.Second)
 		f.check(a.query(id).Replacement, "*switching, failing: *other tables*")

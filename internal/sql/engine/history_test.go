@@ -35,7 +35,8 @@ func (f *fixture) losePower() {
 }
 
 func (f *fixture) deleteOffsetsOfEvents(group string) {
-	deleted := must.Get(kadm.NewClient(f.client).DeleteOffsets(f.t.Context(), group, kadm.TopicsSet{"events": {0: {}}}))
+	deleted := must.Get(kadm.NewClient(f.client).DeleteOffsets(f.t.Context(), group,
+		kadm.TopicsSet{"events": {0: {}}}))(f.t)
 	must.OK(f.t, deleted["events"][0])
 }
 
@@ -54,7 +55,7 @@ func TestDefinitionsAreReadAgainAfterEachLossOfRecords(t *testing.T) {
 		a.exec("CREATE TYPE kept AS INT")
 		never := []kadm.AlterConfig{{Name: "flush.messages", Value: new("1000000")}}
 		must.Get(kadm.NewClient(f.client).AlterTopicConfigs(t.Context(), never,
-			api.DefinitionsTopic(a.engine.config.ServiceID)))
+			api.DefinitionsTopic(a.engine.config.ServiceID)))(t)
 		f.Restart()
 		a.exec("CREATE TYPE lost AS INT")
 		b.want("SHOW TYPES", "KEPT INTEGER|LOST INTEGER")
@@ -133,7 +134,7 @@ func TestOffsetsOfAnEarlierPauseAreNotUsedForNewerState(t *testing.T) {
 
 		a.exec("PAUSE " + id)
 		must.OK(t, admin.CommitAllOffsets(t.Context(), group,
-			must.Get(admin.ListEndOffsets(t.Context(), "events")).Offsets()))
+			must.Get(admin.ListEndOffsets(t.Context(), "events"))(t).Offsets()))
 		a.exec("RESUME " + id)
 		f.writeEvents("100")
 		a.awaitRows("SELECT total FROM sums", "111")
@@ -146,7 +147,7 @@ func TestAggregationByKeyContinuesWithARecreatedStream(t *testing.T) {
 		a.exec(createEvents, "CREATE TABLE sums AS SELECT id, SUM(n) AS total FROM events GROUP BY id")
 		f.writeEvents("1")
 		a.awaitRows("SELECT total FROM sums", "1")
-		must.Get(kadm.NewClient(f.client).DeleteTopic(t.Context(), "events"))
+		must.Get(kadm.NewClient(f.client).DeleteTopic(t.Context(), "events"))(t)
 		f.CreateTopic("events", 1)
 		f.client.PurgeTopicsFromProducing("events")
 		f.writeEvents("10", "100")
@@ -159,7 +160,7 @@ func TestScanWarnsOfRecordsThatAreDeletedBeforeItReachesThem(t *testing.T) {
 		a, admin := f.start("a"), kadm.NewClient(f.client)
 		a.exec(createEvents)
 		f.writeEvents("1", "2", "3")
-		id := must.Get(admin.ListTopics(t.Context(), "events"))["events"].ID
+		id := must.Get(admin.ListTopics(t.Context(), "events"))(t)["events"].ID
 		delay := f.Inject(moldautest.Fault{Delay: time.Second, Times: 1, Match: func(req kmsg.Request) bool {
 			return req.(*kmsg.FetchRequest).Topics[0].TopicID == id
 		}}, "Fetch")
@@ -167,7 +168,7 @@ func TestScanWarnsOfRecordsThatAreDeletedBeforeItReachesThem(t *testing.T) {
 		must.Eventually(t, "the scan fetches", func() bool { return delay.Hits() > 0 })
 		var before kadm.Offsets
 		before.AddOffset("events", 0, 2, -1)
-		must.Get(admin.DeleteRecords(t.Context(), before))
+		must.Get(admin.DeleteRecords(t.Context(), before))(t)
 		f.check(r.text(), "3")
 		f.check(strings.Join(r.warnings, "|"), "*2 offsets of topic events*")
 	})
@@ -186,7 +187,7 @@ func TestQueryStaysStoppedAfterItsGroupIsLost(t *testing.T) {
 				a.awaitRows("SELECT n FROM result", "1")
 				// Neither an earlier PAUSE nor a new source topic may hide the loss.
 				a.exec("PAUSE " + id)
-				must.Get(admin.DeleteTopic(t.Context(), "events"))
+				must.Get(admin.DeleteTopic(t.Context(), "events"))(t)
 				f.CreateTopic("events", 1)
 				f.client.PurgeTopicsFromProducing("events")
 				a.exec("RESUME " + id)
@@ -194,7 +195,7 @@ func TestQueryStaysStoppedAfterItsGroupIsLost(t *testing.T) {
 				a.awaitRows("SELECT n FROM result", c.before)
 				group := a.state().Queries[id].Current.Group
 				a.stop()
-				must.Get(admin.DeleteGroup(t.Context(), group))
+				must.Get(admin.DeleteGroup(t.Context(), group))(t)
 
 				a = f.start("a")
 				for range 2 {
@@ -204,7 +205,7 @@ func TestQueryStaysStoppedAfterItsGroupIsLost(t *testing.T) {
 				}
 				a.exec("PAUSE " + id)
 				must.OK(t, admin.CommitAllOffsets(t.Context(), group,
-					must.Get(admin.ListEndOffsets(t.Context(), "events")).Offsets()))
+					must.Get(admin.ListEndOffsets(t.Context(), "events"))(t).Offsets()))
 				a.exec("RESUME " + id)
 				f.writeEvents("100")
 				a.awaitRows("SELECT n FROM result", c.after)
@@ -221,7 +222,7 @@ func TestQueryIsNotReplacedAfterItsGroupIsLost(t *testing.T) {
 		a.awaitRows("SELECT n FROM result", "1")
 		group := a.state().Queries[id].Current.Group
 		a.stop()
-		must.Get(kadm.NewClient(f.client).DeleteGroup(t.Context(), group))
+		must.Get(kadm.NewClient(f.client).DeleteGroup(t.Context(), group))(t)
 		a = f.start("a")
 		a.exec("CREATE OR REPLACE STREAM result AS SELECT id, n + 1 AS n FROM events")
 		time.Sleep(30 * time.Second) // A replacement would complete in this virtual time.
@@ -239,14 +240,14 @@ func TestPauseSavesTheOffsetsOfAGroupWithoutATopology(t *testing.T) {
 		a.awaitRows("SELECT n FROM result", "1")
 		q := *a.state().Queries[id]
 		a.stop()
-		offsets := must.Get(admin.FetchOffsets(kadm.RequireStable(t.Context()), q.Current.Group)).Offsets()
-		must.Get(admin.DeleteGroup(t.Context(), q.Current.Group))
+		offsets := must.Get(admin.FetchOffsets(kadm.RequireStable(t.Context()), q.Current.Group))(t).Offsets()
+		must.Get(admin.DeleteGroup(t.Context(), q.Current.Group))(t)
 		a = f.start("a")
 		a.awaitState(api.Failing)
 		must.OK(t, admin.CommitAllOffsets(t.Context(), q.Current.Group, offsets))
 
 		q.NeedsCheckpoint = true
-		saved := must.Get(a.engine.nextStep(t.Context(), &q))
+		saved := must.Get(a.engine.nextStep(t.Context(), &q))(t)
 		must.OK(t, a.engine.definitions.Change(t.Context(), ifUnchanged(&q, saved)))
 		if a.state().Queries[id].JoinedGroup != "" {
 			t.Error("the query still needs its group")
@@ -266,7 +267,7 @@ func TestQueryWhoseSourceIsDeletedKeepsItsGroup(t *testing.T) {
 		a.exec(createEvents, "CREATE STREAM result AS SELECT id, n FROM events")
 		a.awaitState(api.Running)
 		a.stop()
-		must.Get(kadm.NewClient(f.client).DeleteTopic(t.Context(), "events"))
+		must.Get(kadm.NewClient(f.client).DeleteTopic(t.Context(), "events"))(t)
 		time.Sleep(10 * time.Second) // The broker looks for empty groups in virtual time.
 		f.CreateTopic("events", 1)
 		f.writeEvents("1")

@@ -133,7 +133,8 @@ func TestRowsDeletedAfterASavedOffsetAreCounted(t *testing.T) {
 		a.awaitRows(selectTotals, "tea 1")
 		a.pauseAndExpire(id)
 		f.order("tea", 10)
-		must.Get(admin.DeleteRecords(t.Context(), must.Get(admin.ListEndOffsets(t.Context(), "orders")).Offsets()))
+		must.Get(admin.DeleteRecords(t.Context(),
+			must.Get(admin.ListEndOffsets(t.Context(), "orders"))(t).Offsets()))(t)
 		a.exec("RESUME " + id)
 		f.order("tea", 100)
 		a.awaitRows(selectTotals, "tea 101")
@@ -173,7 +174,7 @@ func TestQueryThatSortsContinuesAfterSourceGrows(t *testing.T) {
 		f.order("tea", 1)
 		a.awaitRows("SELECT * FROM newest", "tea 1")
 		a.exec("PAUSE " + id)
-		must.Get(kadm.NewClient(f.client).UpdatePartitions(t.Context(), 3, "orders"))
+		must.Get(kadm.NewClient(f.client).UpdatePartitions(t.Context(), 3, "orders"))(t)
 		a.exec("RESUME " + id)
 		f.order("tea", 2)
 		a.awaitRows("SELECT * FROM newest", "tea 2")

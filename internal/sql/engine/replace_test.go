@@ -180,7 +180,7 @@ func TestReplacedJoinKeepsTheRowsThatAPausedWriterNeeds(t *testing.T) {
 		must.OK(t, pause.For(t.Context(), time.Second))
 		f.write("prices", "1", `{"price":20}`)
 		f.await("0", func() string {
-			position := must.Get(a.engine.cluster.position(t.Context(), &a.state().Queries[id].Current))
+			position := must.Get(a.engine.cluster.position(t.Context(), &a.state().Queries[id].Current))(t)
 			return fmt.Sprint(2 - position["prices"].Offsets[0])
 		})
 		a.exec(fmt.Sprintf(priced, 2))
@@ -204,7 +204,7 @@ func TestReplacementKeepsTheSkipsThatTheNewVersionDoesNotCountAgain(t *testing.T
 		a.exec(fmt.Sprintf(copied, 2), fmt.Sprintf(copied, 3), strings.Replace(createTotals, "SUM", "MAX", 1))
 		for id, want := range map[string]string{stream: `{"skipped":{"undecodable":1},`, table: `{`} {
 			f.await("", func() string { return a.query(id).Replacement })
-			got := string(must.Get(json.Marshal(a.query(id))))
+			got := string(must.Get(json.Marshal(a.query(id)))(t))
 			if !strings.Contains(got, `"earlierSkips":`+want+`"lastSkipped"`) {
 				t.Errorf("got %s", got)
 			}

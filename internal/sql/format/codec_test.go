@@ -54,9 +54,9 @@ func TestEveryTypeSurvivesEveryFormat(t *testing.T) {
 	for _, name := range formatNames {
 		p, want := sample(name)
 		registry := newRegistry(t)
-		codec := must.Get(NewCodec(p, registry))
-		data := must.Get(codec.Encode([]byte("x"), want))[1:]
-		got := must.Get(codec.Decode(data))
+		codec := must.Get(NewCodec(p, registry))(t)
+		data := must.Get(codec.Encode([]byte("x"), want))(t)[1:]
+		got := must.Get(codec.Decode(data))(t)
 		clear(data)
 		if types.Compare(got, want) != 0 {
 			t.Errorf("%s: got %v, want %v", name, got, want)
@@ -64,7 +64,7 @@ func TestEveryTypeSurvivesEveryFormat(t *testing.T) {
 		if !p.features().HasSchema {
 			continue
 		}
-		inferred := must.Get(registry.Infer(t.Context(), Part{Topic: "t"}))
+		inferred := must.Get(registry.Infer(t.Context(), Part{Topic: "t"}))(t)
 		if inferred.Format != p.Format || !inferred.rootType().Equal(p.rootType()) {
 			t.Errorf("%s: inferred %v", name, inferred)
 		}
@@ -81,8 +81,8 @@ func TestEncodedBytes(t *testing.T) {
 		ProtobufNoSR: "\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01\x12\x02x ",
 	} {
 		codec := must.Get(NewCodec(part(name, "A", types.Integer, "B", types.String, "C", types.Double),
-			newRegistry(t)))
-		if got := must.Get(codec.Encode(nil, []any{int32(-1), "x ", nil})); string(got) != want {
+			newRegistry(t)))(t)
+		if got := must.Get(codec.Encode(nil, []any{int32(-1), "x ", nil}))(t); string(got) != want {
 			t.Errorf("%s: got %q, want %q", name, got, want)
 		}
 	}
@@ -92,7 +92,7 @@ func TestDelimiterCanBeNamed(t *testing.T) {
 	for name, want := range map[string]string{"TAB": "a\tb", "SPACE": "a b"} {
 		p := part(Delimited, "A", types.String, "B", types.String)
 		p.Format.Delimiter = name
-		if got := must.Get(must.Get(NewCodec(p, nil)).Encode(nil, []any{"a", "b"})); string(got) != want {
+		if got := must.Get(must.Get(NewCodec(p, nil))(t).Encode(nil, []any{"a", "b"}))(t); string(got) != want {
 			t.Errorf("%s: got %q, want %q", name, got, want)
 		}
 	}
@@ -102,11 +102,11 @@ func TestSingleKeyIsUnwrapped(t *testing.T) {
 	for name, want := range map[string]string{JSON: `""`, Kafka: "", Avro: "\x00\x00\x00\x00\x01\x00"} {
 		p := part(name, "K", types.String)
 		p.IsKey = true
-		codec := must.Get(NewCodec(p, newRegistry(t)))
-		if got := must.Get(codec.Encode(nil, []any{""})); got == nil || string(got) != want {
+		codec := must.Get(NewCodec(p, newRegistry(t)))(t)
+		if got := must.Get(codec.Encode(nil, []any{""}))(t); got == nil || string(got) != want {
 			t.Errorf("%s: the empty string is %#v", name, got)
 		}
-		if got := must.Get(codec.Encode(nil, []any{nil})); got != nil {
+		if got := must.Get(codec.Encode(nil, []any{nil}))(t); got != nil {
 			t.Errorf("%s: NULL is %q", name, got)
 		}
 	}
@@ -144,7 +144,7 @@ func TestCoercions(t *testing.T) {
 		{Kafka, types.Double, "\x3f\xf8\x00\x00\x00\x00\x00\x00", "1.5"},
 		{Kafka, types.Bigint, "\x00\x00\x01\x00", rejected},
 	} {
-		values, err := must.Get(NewCodec(part(c.format, "V", c.typ), nil)).Decode([]byte(c.data))
+		values, err := must.Get(NewCodec(part(c.format, "V", c.typ), nil))(t).Decode([]byte(c.data))
 		got := rejected
 		if !errors.Is(err, types.ErrData) {
 			got = types.Text(c.typ, values[0])
@@ -181,7 +181,7 @@ func TestMissingFieldsCountTowardsTheSizeLimit(t *testing.T) {
 	for range 5000 {
 		wide.Fields = append(wide.Fields, fields("A", types.String)...)
 	}
-	codec := must.Get(NewCodec(part(JSON, "V", types.Array(wide)), nil))
+	codec := must.Get(NewCodec(part(JSON, "V", types.Array(wide)), nil))(t)
 	if _, err := codec.Decode([]byte(`{"V":[` + strings.Repeat("{},", 1000) + "{}]}")); err == nil {
 		t.Error("3 KB were decoded to 80 MB")
 	}
@@ -192,8 +192,8 @@ func FuzzDecode(f *testing.F) {
 	var codecs []*Codec
 	for i, name := range formatNames {
 		p, values := sample(name)
-		codecs = append(codecs, must.Get(NewCodec(p, newRegistry(f))))
-		f.Add(uint8(i), must.Get(codecs[i].Encode(nil, values)))
+		codecs = append(codecs, must.Get(NewCodec(p, newRegistry(f)))(f))
+		f.Add(uint8(i), must.Get(codecs[i].Encode(nil, values))(f))
 	}
 	f.Fuzz(func(t *testing.T, i uint8, data []byte) {
 		codec := codecs[int(i)%len(codecs)]
@@ -201,22 +201,22 @@ func FuzzDecode(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if got := must.Get(codec.Decode(must.Get(codec.Encode(nil, want)))); types.Compare(got, want) != 0 {
+		if got := must.Get(codec.Decode(must.Get(codec.Encode(nil, want))(t)))(t); types.Compare(got, want) != 0 {
 			t.Errorf("%s: got %#v, want %#v", codec.part.Format.Name, got, want)
 		}
 	})
 }
 
 func BenchmarkDecodeJSON(b *testing.B) {
-	codec := must.Get(NewCodec(part(JSON, "ID", types.Bigint, "CUSTOMER", types.String, "TOTAL", types.Double), nil))
+	codec := must.Get(NewCodec(part(JSON, "ID", types.Bigint, "CUSTOMER", types.String, "TOTAL", types.Double), nil))(b)
 	data := []byte(`{"id":123456,"customer":"Ada Lovelace","country":"GB","total":99.95,"paid":true}`)
 	for b.Loop() {
-		must.Get(codec.Decode(data))
+		must.Get(codec.Decode(data))(b)
 	}
 }
 
 func TestJSONNumberDoesNotBecomeInfinite(t *testing.T) {
-	codec := must.Get(NewCodec(part(JSON, "D", types.Double), nil))
+	codec := must.Get(NewCodec(part(JSON, "D", types.Double), nil))(t)
 	if got, err := codec.Decode([]byte(`{"D":1e999}`)); err == nil {
 		t.Errorf("got %v, want an error", got)
 	}

@@ -43,20 +43,20 @@ func TestRecordWithWindowHeadersAndEventTime(t *testing.T) {
 	source.Window = &catalog.Window{Kind: catalog.Tumbling, Size: time.Second}
 	source.TimestampColumn, source.TimestampFormat = "AT", "mm:ss"
 	want := Meta{HasKey: true, HasValue: true, Timestamp: 9, WindowStart: 1000, WindowEnd: 2000}
-	r := must.Get(must.Get(NewEncoder(source, nil)).Encode([]any{"01:02", "k", int32(3), nil}, want))
+	r := must.Get(must.Get(NewEncoder(source, nil))(t).Encode([]any{"01:02", "k", int32(3), nil}, want))(t)
 	r.Headers = []kgo.RecordHeader{{Key: "h", Value: []byte{1}}, {Key: "h", Value: []byte{2}}}
 
-	decoder, row := must.Get(NewDecoder(source, nil, nil)), make([]any, 4)
+	decoder, row := must.Get(NewDecoder(source, nil, nil))(t), make([]any, 4)
 	want.Timestamp = 62_000
-	if got := must.Get(decoder.Decode(r, row)); got != want || fmt.Sprint(row) != "[01:02 k 3 [2]]" {
+	if got := must.Get(decoder.Decode(r, row))(t); got != want || fmt.Sprint(row) != "[01:02 k 3 [2]]" {
 		t.Errorf("got %+v and %v", got, row)
 	}
-	masking := must.Get(NewDecoder(source, nil, serde.Mask{"key": {{"id"}}, "headers": {{"H"}}}))
+	masking := must.Get(NewDecoder(source, nil, serde.Mask{"key": {{"id"}}, "headers": {{"H"}}}))(t)
 	if got := observe(masking, r); got != "[01:02 *** 3 [42 42 42]] 0 0" {
 		t.Errorf("with a mask: got %s", got)
 	}
 	r.Value, want.HasValue, want.Timestamp = nil, false, 9
-	if got := must.Get(decoder.Decode(r, make([]any, 4))); got != want {
+	if got := must.Get(decoder.Decode(r, make([]any, 4)))(t); got != want {
 		t.Errorf("tombstone: got %+v", got)
 	}
 }
@@ -64,7 +64,7 @@ func TestRecordWithWindowHeadersAndEventTime(t *testing.T) {
 func TestRecordWithoutAValidEventTimeIsRejected(t *testing.T) {
 	source := sourceOf(part(JSON, "AT", types.Bigint))
 	source.TimestampColumn = "AT"
-	decoder := must.Get(NewDecoder(source, nil, nil))
+	decoder := must.Get(NewDecoder(source, nil, nil))(t)
 	for _, value := range []string{`{}`, `{"at":-1}`} {
 		if got := observe(decoder, &kgo.Record{Value: []byte(value)}); !strings.Contains(got, "NULL or before 1970") {
 			t.Errorf("%s: got %s", value, got)
@@ -76,7 +76,7 @@ func TestHeadersColumnHasAllHeadersInOrderAndMasked(t *testing.T) {
 	header := types.Struct(fields("KEY", types.String, "VALUE", types.Bytes)...)
 	source := sourceOf(part(JSON, "N", types.Integer, "H", types.Array(header)))
 	source.Columns[1].Role = catalog.Header
-	decoder := must.Get(NewDecoder(source, nil, serde.Mask{"headers": {{"token"}}}))
+	decoder := must.Get(NewDecoder(source, nil, serde.Mask{"headers": {{"token"}}}))(t)
 	got := observe(decoder, &kgo.Record{Value: []byte(`{"n":1}`), Headers: []kgo.RecordHeader{
 		{Key: "a", Value: []byte{1}}, {Key: "token", Value: []byte{2}}, {Key: "a"},
 	}})
@@ -113,9 +113,9 @@ func FuzzMask(f *testing.F) {
 	f.Add(`a,"b`, int64(-1<<40))
 	f.Fuzz(func(t *testing.T, number string, pin int64) {
 		for _, codec := range codecs {
-			a := &kgo.Record{Value: must.Get(codec.Encode(nil, []any{types.StructValue{"1", int64(2)}}))}
+			a := &kgo.Record{Value: must.Get(codec.Encode(nil, []any{types.StructValue{"1", int64(2)}}))(t)}
 			b := &kgo.Record{
-				Value: must.Get(codec.Encode(nil, []any{types.StructValue{validText([]byte(number)), pin}})),
+				Value: must.Get(codec.Encode(nil, []any{types.StructValue{validText([]byte(number)), pin}}))(t),
 			}
 			for _, d := range decoders {
 				if x, y := observe(d, a), observe(d, b); x != y {
@@ -147,10 +147,10 @@ func TestMaskFollowsTheWritersSchema(t *testing.T) {
 		text := fmt.Sprintf(map[string]string{Avro: record, Protobuf: proto}[c.format], c.field)
 		r.Register(memregistry.Version{Subject: "t-value", Type: c.format, Text: text})
 		registry := NewRegistry(t.Context(), r.Send)
-		p := must.Get(registry.Infer(t.Context(), part(c.format)))
-		writer := must.Get(registry.session(t.Context()).byID(p, schema.ID{Number: 1}))
-		data := must.Get(writer.Encode(1, []byte(`{"ok":"y","a":`+c.document+"}")))
-		decoder := must.Get(NewDecoder(sourceOf(p), registry, serde.Mask{"value": {strings.Split(c.path, ".")}}))
+		p := must.Get(registry.Infer(t.Context(), part(c.format)))(t)
+		writer := must.Get(registry.session(t.Context()).byID(p, schema.ID{Number: 1}))(t)
+		data := must.Get(writer.Encode(1, []byte(`{"ok":"y","a":`+c.document+"}")))(t)
+		decoder := must.Get(NewDecoder(sourceOf(p), registry, serde.Mask{"value": {strings.Split(c.path, ".")}}))(t)
 		idInHeader := []kgo.RecordHeader{{Key: schema.ValueIDHeader, Value: data[:5]}}
 		for _, r := range []*kgo.Record{{Value: data}, {Value: data[5:], Headers: idInHeader}} {
 			if got := observe(decoder, r); got != c.want+" 0 0" {
@@ -162,7 +162,7 @@ func TestMaskFollowsTheWritersSchema(t *testing.T) {
 
 func TestMaskKeepsOtherJSONFields(t *testing.T) {
 	source := sourceOf(part(JSON, "OK", types.Integer, "PIN", types.Integer, "CARD", types.String))
-	decoder := must.Get(NewDecoder(source, nil, serde.Mask{"value": {{"**", "pin"}}}))
+	decoder := must.Get(NewDecoder(source, nil, serde.Mask{"value": {{"**", "pin"}}}))(t)
 	got := observe(decoder, &kgo.Record{Value: []byte(`{"ok":1,"p\u0069n":2,"card":{"PIN":3}}`)})
 	if want := `[1 <nil> {"PIN":"***"}] 0 0`; got != want {
 		t.Errorf("got %s, want %s", got, want)
@@ -182,7 +182,8 @@ func TestMaskHidesDataWhoseSchemaIDIsAmbiguous(t *testing.T) {
 		}
 		return forged.Send(ctx, method, target, body, out)
 	})
-	decoder := must.Get(NewDecoder(sourceOf(part(Avro, "ID", types.String)), registry, serde.Mask{"value": {{"pin"}}}))
+	decoder := must.Get(NewDecoder(sourceOf(part(Avro, "ID", types.String)), registry,
+		serde.Mask{"value": {{"pin"}}}))(t)
 	if got := observe(decoder, &kgo.Record{Value: []byte(orderData)}); got != "[***] 0 0" {
 		t.Errorf("got %s", got)
 	}
@@ -191,7 +192,7 @@ func TestMaskHidesDataWhoseSchemaIDIsAmbiguous(t *testing.T) {
 func TestAnyMaskHidesTheOutboxOfADelayTopic(t *testing.T) {
 	mask := serde.Mask{"headers": {{"token"}}}
 	outbox := &kgo.Record{Key: []byte("__delay.outbox"), Value: []byte("token secret")}
-	decoder := must.Get(NewDecoder(sourceOf(part(Kafka, "V", types.String)), nil, mask))
+	decoder := must.Get(NewDecoder(sourceOf(part(Kafka, "V", types.String)), nil, mask))(t)
 	if got := observe(decoder, outbox); got != "[***] 0 0" {
 		t.Errorf("a query sees %s", got)
 	}

@@ -46,7 +46,7 @@ func TestRegistryFailureIsNotBlamedOnTheRecord(t *testing.T) {
 	for _, cause := range []error{io.EOF, &httperror.Error{Code: 50001}, &httperror.Error{Code: 40301}} {
 		r := &faultyRegistry{err: cause}
 		r.addOrder()
-		codec := must.Get(NewCodec(part(Avro, "ID", types.Bigint), NewRegistry(t.Context(), r.send)))
+		codec := must.Get(NewCodec(part(Avro, "ID", types.Bigint), NewRegistry(t.Context(), r.send)))(t)
 		_, decodeErr := codec.Decode([]byte(orderData))
 		_, encodeErr := codec.Encode(nil, []any{nil})
 		if !errors.Is(decodeErr, task.ErrUnavailable) || !errors.Is(encodeErr, task.ErrUnavailable) {
@@ -62,7 +62,7 @@ func TestRegistryFailureIsNotBlamedOnTheRecord(t *testing.T) {
 func TestUnknownIDIsCachedBriefly(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := new(faultyRegistry)
-		codec := must.Get(NewCodec(part(Avro, "ID", types.Bigint), NewRegistry(t.Context(), r.send)))
+		codec := must.Get(NewCodec(part(Avro, "ID", types.Bigint), NewRegistry(t.Context(), r.send)))(t)
 		codec.Decode([]byte(orderData))
 		r.addOrder()
 		r.requests = 0
@@ -71,7 +71,7 @@ func TestUnknownIDIsCachedBriefly(t *testing.T) {
 		}
 		for range 2 {
 			time.Sleep(2 * failedLookupTTL)
-			must.Get(codec.Decode([]byte(orderData)))
+			must.Get(codec.Decode([]byte(orderData)))(t)
 		}
 		if r.requests != 1 {
 			t.Errorf("got %d requests, want 1", r.requests)
@@ -81,7 +81,7 @@ func TestUnknownIDIsCachedBriefly(t *testing.T) {
 
 func TestUnknownIDDoesNotAffectRecordsOfALaterFetch(t *testing.T) {
 	r := new(faultyRegistry)
-	codec := must.Get(NewCodec(part(Avro, "ID", types.Bigint), NewRegistry(t.Context(), r.send)))
+	codec := must.Get(NewCodec(part(Avro, "ID", types.Bigint), NewRegistry(t.Context(), r.send)))(t)
 	codec.Decode([]byte(orderData))
 	r.addOrder()
 	freshness.Fetches("t").Add(1)
@@ -97,9 +97,9 @@ func TestExistingSchemaIsKept(t *testing.T) {
 		t.Errorf("got %v, want ErrNoSchema", err)
 	}
 	r.addOrder()
-	p := must.Get(registry.Infer(t.Context(), part(Avro)))
-	must.Get(0, registry.RegisterIfAbsent(t.Context(), p))
-	record := must.Get(must.Get(NewEncoder(sourceOf(p), registry)).Encode([]any{int32(7)}, Meta{HasValue: true}))
+	p := must.Get(registry.Infer(t.Context(), part(Avro)))(t)
+	must.OK(t, registry.RegisterIfAbsent(t.Context(), p))
+	record := must.Get(must.Get(NewEncoder(sourceOf(p), registry))(t).Encode([]any{int32(7)}, Meta{HasValue: true}))(t)
 	if p.Columns[0].Name != "ID" || string(record.Value) != orderData {
 		t.Errorf("got the columns %v and the value %q", p.Columns, record.Value)
 	}
@@ -114,8 +114,8 @@ func TestNullIsNotReplacedByTheDefault(t *testing.T) {
 		Subject: "t-value", Type: Avro,
 		Text: `{"type":"record","name":"R","fields":[{"name":"n",` + optionalSeven + `}]}`,
 	})
-	codec := must.Get(NewCodec(part(Avro, "N", types.Integer), NewRegistry(t.Context(), r.send)))
-	if got := must.Get(codec.Decode([]byte("\x00\x00\x00\x00\x01\x02"))); got[0] != nil {
+	codec := must.Get(NewCodec(part(Avro, "N", types.Integer), NewRegistry(t.Context(), r.send)))(t)
+	if got := must.Get(codec.Decode([]byte("\x00\x00\x00\x00\x01\x02")))(t); got[0] != nil {
 		t.Errorf("got %v, want null", got)
 	}
 }
@@ -128,7 +128,7 @@ func TestFieldWithoutColumnGetsItsDefault(t *testing.T) {
 			`{"name":"b",` + optionalSeven + `}]}`,
 	})
 	p := Part{Topic: "t", Format: catalog.Format{Name: Avro, SchemaID: 1}, Columns: fields("a", types.Integer)}
-	got := must.Get(must.Get(NewCodec(p, NewRegistry(t.Context(), r.send))).Encode(nil, []any{nil}))
+	got := must.Get(must.Get(NewCodec(p, NewRegistry(t.Context(), r.send)))(t).Encode(nil, []any{nil}))(t)
 	if want := "\x00\x00\x00\x00\x01\x02\x00\x0e"; string(got) != want {
 		t.Errorf("got %q, want %q, which is null and 7", got, want)
 	}
@@ -138,9 +138,9 @@ func TestSchemaIDSelectsTheSchema(t *testing.T) {
 	r := new(faultyRegistry)
 	r.addOrder()
 	registry := NewRegistry(t.Context(), r.send)
-	p := must.Get(registry.Infer(t.Context(), Part{Topic: "u", Format: catalog.Format{SchemaID: 1}}))
-	must.Get(0, registry.Register(t.Context(), p))
-	if id := must.Get(registry.session(t.Context()).latestID(p)); id != 1 || p.Columns[0].Name != "id" {
+	p := must.Get(registry.Infer(t.Context(), Part{Topic: "u", Format: catalog.Format{SchemaID: 1}}))(t)
+	must.OK(t, registry.Register(t.Context(), p))
+	if id := must.Get(registry.session(t.Context()).latestID(p))(t); id != 1 || p.Columns[0].Name != "id" {
 		t.Errorf("got the ID %d and the columns %v", id, p.Columns)
 	}
 	p.Columns = fields("id", types.Integer, "EXTRA", types.String)
@@ -161,7 +161,7 @@ func TestRowThatDoesNotFitTheSchemaIsRejected(t *testing.T) {
 		{fields("id", types.String), []any{"7"}, "cannot be written as"},
 	} {
 		p := Part{Topic: "t", Format: catalog.Format{Name: Avro, SchemaID: 1}, Columns: c.columns}
-		data, err := must.Get(NewCodec(p, NewRegistry(t.Context(), r.send))).Encode(nil, c.row)
+		data, err := must.Get(NewCodec(p, NewRegistry(t.Context(), r.send)))(t).Encode(nil, c.row)
 		if err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%v: got %q and %v, want an error with %q", c.row, data, err, c.want)
 		}
@@ -186,14 +186,14 @@ func TestUint64DoesNotWrapAround(t *testing.T) {
 		{"N", types.String, "18446744073709551615"},
 		{"SMALL", types.Bigint, int64(7)},
 	} {
-		got, err := must.Get(NewCodec(part(Protobuf, c.column, c.t), registry)).Decode(data)
+		got, err := must.Get(NewCodec(part(Protobuf, c.column, c.t), registry))(t).Decode(data)
 		if (err != nil) != (c.want == nil) || err == nil && got[0] != c.want {
 			t.Errorf("%s as %s: got %v and %v, want %v", c.column, c.t, got, err, c.want)
 		}
 	}
 	p := Part{Topic: "t", Format: catalog.Format{Name: Protobuf, SchemaID: 1}, Columns: fields("n", types.Bigint)}
 	for _, n := range []int64{1, -1} {
-		if _, err := must.Get(NewCodec(p, registry)).Encode(nil, []any{n}); (err != nil) != (n < 0) {
+		if _, err := must.Get(NewCodec(p, registry))(t).Encode(nil, []any{n}); (err != nil) != (n < 0) {
 			t.Errorf("writing %d: got the error %v", n, err)
 		}
 	}
@@ -221,7 +221,7 @@ func TestValueOfAColumnIsNotChanged(t *testing.T) {
 			version.Type, version.Text = JSON, jsonSchema
 		}
 		r.Register(version)
-		codec := must.Get(NewCodec(part(c.format, c.column, c.t), NewRegistry(t.Context(), r.send)))
+		codec := must.Get(NewCodec(part(c.format, c.column, c.t), NewRegistry(t.Context(), r.send)))(t)
 		got, err := codec.Decode([]byte("\x00\x00\x00\x00\x01" + c.payload))
 		if (err != nil) != (c.want == nil) || err == nil && got[0] != c.want {
 			t.Errorf("%s of %q as %s: got %v and %v, want %v", c.column, c.payload, c.t, got, err, c.want)

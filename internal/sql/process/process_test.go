@@ -215,8 +215,8 @@ func TestLargeResultsShareABudget(t *testing.T) {
 		_, err := e.Execute(ctx, api.Request{Statement: "large"}, nil)
 		return ctx, err
 	}
-	oldest := must.Get(request("eve"))
-	must.Get(request("eve"))
+	oldest := must.Get(request("eve"))(t)
+	must.Get(request("eve"))(t)
 	if _, err := request("eve"); !errors.Is(err, types.ErrLimit) {
 		t.Errorf("a result beyond the budget: got %v, want ErrLimit", err)
 	}

@@ -21,9 +21,9 @@ func TestLocalStoreKeepsCommitsAndIsEmptyAfterDamage(t *testing.T) {
 	dir, key := t.TempDir(), []byte("k")
 	// reopen returns the stored value, and then stores another one.
 	reopen := func(clears bool, value string) (string, error) {
-		db := must.Get(OpenLocal(dir, slog.New(slog.DiscardHandler)))
+		db := must.Get(OpenLocal(dir, slog.New(slog.DiscardHandler)))(t)
 		defer func() { must.OK(t, db.Close()) }()
-		s := must.Get(db.Open("s"))
+		s := must.Get(db.Open("s"))(t)
 		defer s.Close()
 		if clears {
 			must.OK(t, s.Clear())
@@ -34,18 +34,19 @@ func TestLocalStoreKeepsCommitsAndIsEmptyAfterDamage(t *testing.T) {
 		defer s.Set(key, []byte("uncommitted"))
 		return old, errors.Join(s.Err(), s.Commit())
 	}
-	if got := must.Get(reopen(false, "1")) + must.Get(reopen(false, "2")) + must.Get(reopen(true, "3")); got != "1" {
+	got := must.Get(reopen(false, "1"))(t) + must.Get(reopen(false, "2"))(t) + must.Get(reopen(true, "3"))(t)
+	if got != "1" {
 		t.Errorf("read %q, want only the first value", got)
 	}
-	for _, file := range must.Get(filepath.Glob(filepath.Join(dir, "*.sst"))) {
-		data := must.Get(os.ReadFile(file))
+	for _, file := range must.Get(filepath.Glob(filepath.Join(dir, "*.sst")))(t) {
+		data := must.Get(os.ReadFile(file))(t)
 		data[10]++
 		must.OK(t, os.WriteFile(file, data, 0o600))
 	}
 	if got, err := reopen(false, "4"); got != "" || err != nil {
 		t.Errorf("after the damage: got %q and %v, want an empty store", got, err)
 	}
-	must.OK(t, os.Remove(must.Get(filepath.Glob(filepath.Join(dir, "*.sst")))[0]))
+	must.OK(t, os.Remove(must.Get(filepath.Glob(filepath.Join(dir, "*.sst")))(t)[0]))
 	if got, err := reopen(false, "5"); got != "" || err != nil {
 		t.Errorf("after the loss of a file: got %q and %v, want an empty store", got, err)
 	}
@@ -53,14 +54,14 @@ func TestLocalStoreKeepsCommitsAndIsEmptyAfterDamage(t *testing.T) {
 
 func TestLocalDatabaseIsReplacedWhenAReadFindsDamage(t *testing.T) {
 	l := &localDB{fs: vfs.Default, dir: t.TempDir(), logger: slog.New(slog.DiscardHandler)}
-	s, other := must.Get(l.Open("s")), must.Get(l.Open("other"))
+	s, other := must.Get(l.Open("s"))(t), must.Get(l.Open("other"))(t)
 	for range 5000 {
 		s.Set([]byte(rand.Text()), nil)
 	}
 	must.OK(t, errors.Join(s.Commit(), l.db.engine.Flush()))
-	files := must.Get(filepath.Glob(filepath.Join(l.dir, "*.sst")))
-	file := must.Get(os.OpenFile(files[len(files)-1], os.O_WRONLY, 0))
-	must.Get(file.WriteAt([]byte("damage"), 50_000))
+	files := must.Get(filepath.Glob(filepath.Join(l.dir, "*.sst")))(t)
+	file := must.Get(os.OpenFile(files[len(files)-1], os.O_WRONLY, 0))(t)
+	must.Get(file.WriteAt([]byte("damage"), 50_000))(t)
 	must.OK(t, file.Close())
 	scanAll := func() error {
 		for key := range s.Scan(nil, []byte{0xff}) {
@@ -76,7 +77,7 @@ func TestLocalDatabaseIsReplacedWhenAReadFindsDamage(t *testing.T) {
 		t.Fatalf("while another store is open: got %v, want errDamaged", err)
 	}
 	other.Close()
-	s = must.Get(l.Open("s"))
+	s = must.Get(l.Open("s"))(t)
 	must.OK(t, errors.Join(scanAll(), l.Close()))
 }
 
@@ -106,7 +107,7 @@ func TestLocalDatabaseSurvivesAFullDisk(t *testing.T) {
 	if _, err := l.Open("s"); err == nil {
 		t.Fatal("a store was opened on a full disk")
 	}
-	s := must.Get(l.Open("s"))
+	s := must.Get(l.Open("s"))(t)
 	fs.fullFor.Store(1)
 	must.OK(t, errors.Join(s.Commit(), l.db.engine.Flush()))
 	s.Close()

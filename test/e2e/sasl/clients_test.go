@@ -30,7 +30,7 @@ func TestClientsAuthenticateWithEverySASLMechanism(t *testing.T) {
 	n := f.start("PLAIN")[0]
 	admin := kadm.NewClient(f.franz(n.broker, login{"PLAIN", "alice", secret, false}))
 	token := func(lifetime time.Duration) login {
-		created := must.Get(admin.CreateDelegationToken(f.ctx, kadm.CreateDelegationToken{MaxLifetime: lifetime}))
+		created := must.Get(admin.CreateDelegationToken(f.ctx, kadm.CreateDelegationToken{MaxLifetime: lifetime}))(t)
 		return login{"SCRAM-SHA-512", created.TokenID, scram.TokenPassword(created.HMAC), true}
 	}
 	good := []login{token(time.Hour), {"GSSAPI", "alice", "kafka", false}, {"OAUTHBEARER", "alice", secret, false}}
@@ -76,10 +76,10 @@ func TestNodesAuthenticateWithEverySASLMechanism(t *testing.T) {
 	nodes := f.start(mechanisms...)
 	settings := f.settings("GSSAPI")
 	settings["controller.quorum.voters"] = voters(nodes)
-	kafka := must.Get(must.Get(apachekafka.Find()).NewNode(apachekafka.Options{
+	kafka := must.Get(must.Get(apachekafka.Find())(t).NewNode(apachekafka.Options{
 		LogDirs: []string{t.TempDir()}, WorkDir: t.TempDir(), Controllers: nodes[0].controller, Properties: settings,
-	}))
-	must.Get(0, kafka.Format(f.ctx, clusterID, ""))
+	}))(t)
+	must.OK(t, kafka.Format(f.ctx, clusterID, ""))
 	running, err := kafka.Start(f.ctx)
 	if err != nil {
 		t.Fatal(err)
@@ -87,12 +87,13 @@ func TestNodesAuthenticateWithEverySASLMechanism(t *testing.T) {
 	defer running.Kill()
 	client := f.franz(kafka.Addr(), login{"SCRAM-SHA-256", "alice", secret, false})
 	defer client.Close()
-	must.Get(kadm.NewClient(client).CreateTopic(f.ctx, 6, 6, map[string]*string{"min.insync.replicas": new("6")}, "t"))
+	must.Get(kadm.NewClient(client).CreateTopic(f.ctx, 6, 6,
+		map[string]*string{"min.insync.replicas": new("6")}, "t"))(t)
 	for _, n := range nodes {
 		for before := n.metricSum("successful_reauthentication"); n.metricSum("successful_reauthentication") <
 			before+len(nodes); time.Sleep(sessionLifetime / 10) {
 			for p := range int32(6) {
-				must.Get(0, client.ProduceSync(f.ctx, &kgo.Record{Topic: "t", Partition: p}).FirstErr())
+				must.OK(t, client.ProduceSync(f.ctx, &kgo.Record{Topic: "t", Partition: p}).FirstErr())
 			}
 		}
 		if failed := n.metricSum("failed_authentication") + n.metricSum("failed_reauthentication"); failed > 0 {
@@ -202,5 +203,5 @@ func (f *fixture) franz(broker string, l login) *kgo.Client {
 		"OAUTHBEARER":   oauth.Auth{Token: f.provider.Token(l.user, sasltest.InvalidClaims(l.user))}.AsMechanism(),
 	}[l.mechanism]
 	return must.Get(kgo.NewClient(kgo.SeedBrokers(broker), kgo.SASL(mechanism),
-		kgo.RecordPartitioner(kgo.ManualPartitioner())))
+		kgo.RecordPartitioner(kgo.ManualPartitioner())))(f)
 }

@@ -73,7 +73,7 @@ func newFixture(t *testing.T) *fixture {
 		f.do("kadmin.local", "ktadd", "-k", f.path("keytab"), principal)
 	}
 	kdc := exec.CommandContext(ctx, "krb5kdc", "-n")
-	must.Get(0, kdc.Start())
+	must.OK(t, kdc.Start())
 	t.Cleanup(func() { kdc.Wait() })
 	must.Eventually(f, "the KDC responds", func() bool {
 		return exec.Command("kinit", "-kt", f.path("keytab"), "alice").Run() == nil
@@ -84,7 +84,7 @@ func newFixture(t *testing.T) *fixture {
 func (f *fixture) path(name string) string { return filepath.Join(f.dir, name) }
 
 func (f *fixture) write(name string, lines ...string) string {
-	return must.Get(f.path(name), os.WriteFile(f.path(name), []byte(strings.Join(lines, "\n")+"\n"), 0o600))
+	return must.Get(f.path(name), os.WriteFile(f.path(name), []byte(strings.Join(lines, "\n")+"\n"), 0o600))(f)
 }
 
 // try runs a command and returns "ok", or the error and output if the command fails.
@@ -167,6 +167,7 @@ const sessionLifetime = 3 * time.Second
 
 type process struct {
 	*moldau.Process
+	t                        *testing.T
 	broker, controller, http string
 }
 
@@ -180,7 +181,7 @@ func (f *fixture) start(own ...string) []process {
 		addresses[i] = "localhost:" + port
 	}
 	for i := range nodes {
-		nodes[i] = process{nil, addresses[3*i], addresses[3*i+1], addresses[3*i+2]}
+		nodes[i] = process{nil, f.T, addresses[3*i], addresses[3*i+1], addresses[3*i+2]}
 	}
 	for i, n := range nodes {
 		lines := []string{
@@ -198,7 +199,7 @@ func (f *fixture) start(own ...string) []process {
 			format = append(format, "--add-scram", "SCRAM-SHA-"+user+",password="+secret+"]")
 		}
 		f.do(*binary, format...)
-		nodes[i].Process = must.Get(moldau.Run(exec.Command(*binary, "start", file), nil))
+		nodes[i].Process = must.Get(moldau.Run(exec.Command(*binary, "start", file), nil))(f)
 		f.Cleanup(func() {
 			nodes[i].Kill()
 			if f.Failed() || strings.Contains(nodes[i].Output(), secret) {
@@ -225,11 +226,11 @@ func voters(nodes []process) string {
 
 // metricSum returns the sum of a metric over all listeners.
 func (p process) metricSum(metric string) (n int) {
-	resp := must.Get(http.Get("http://" + p.http + "/metrics"))
+	resp := must.Get(http.Get("http://" + p.http + "/metrics"))(p.t)
 	defer resp.Body.Close()
 	for _, m := range regexp.MustCompile(`(?m)_`+metric+`\w*\{.*\} (\d+)$`).
-		FindAllSubmatch(must.Get(io.ReadAll(resp.Body)), -1) {
-		n += must.Get(strconv.Atoi(string(m[1])))
+		FindAllSubmatch(must.Get(io.ReadAll(resp.Body))(p.t), -1) {
+		n += must.Get(strconv.Atoi(string(m[1])))(p.t)
 	}
 	return n
 }

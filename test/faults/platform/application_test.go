@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"log"
 	"net/http"
 	"os"
 	"os/signal"
@@ -50,14 +51,14 @@ const orderSchema = `{"type": "record", "name": "Value", "namespace": "shop.publ
 	{"name": "customer", "type": "long"}, {"name": "cents", "type": "long"}, {"name": "placed", "type": "long"}]}`
 
 // billingTopology sums the orders of each customer, in total and by window. It uses the defaults of package streams.
-func billingTopology(config applicationConfig) *streams.Topology {
+func billingTopology(t must.TB, config applicationConfig) *streams.Topology {
 	schemas := must.Get(registry.New(registry.Config{
 		URL: balancedURL + "/registry", Username: applicationID, Password: passwordOf(applicationID),
-		HTTPClient: newHTTPClient(config.CAFile, config.Registries),
-	}))
-	t := streams.New(applicationID)
-	orders := streams.From(t, topicOf("orders"), streams.StreamOptions[int64, order]{
-		ValueCodec: must.Get(registry.Avro[order](schemas, orderSchema)),
+		HTTPClient: newHTTPClient(t, config.CAFile, config.Registries),
+	}))(t)
+	topology := streams.New(applicationID)
+	orders := streams.From(topology, topicOf("orders"), streams.StreamOptions[int64, order]{
+		ValueCodec: must.Get(registry.Avro[order](schemas, orderSchema))(t),
 		EventTime:  func(_ int64, o order) time.Time { return time.UnixMilli(o.Placed) },
 	})
 	byCustomer := streams.GroupBy(orders, "by-customer",
@@ -71,7 +72,7 @@ func billingTopology(config applicationConfig) *streams.Topology {
 			return windowTotal{windowKey(customer, w.Start.UnixMilli(), applicationWindow), sum}
 		}).To(windowsTopic)
 	}
-	return t
+	return topology
 }
 
 type windowTotal struct {
@@ -79,17 +80,23 @@ type windowTotal struct {
 	Total  total  `json:"total"`
 }
 
+// mainProgram is a must.TB that ends the process.
+type mainProgram struct{ *log.Logger }
+
+func (mainProgram) Helper() {}
+
 // runApplication is the main function of the application's process. It returns the exit code.
 func runApplication(configJSON string) int {
+	t := mainProgram{log.Default()}
 	var config applicationConfig
-	must.Get(0, json.Unmarshal([]byte(configJSON), &config))
+	must.OK(t, json.Unmarshal([]byte(configJSON), &config))
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	login := scram.Auth{User: applicationID, Pass: passwordOf(applicationID)}.AsSha512Mechanism()
-	instance, err := billingTopology(config).Start(ctx, streams.Config{
+	instance, err := billingTopology(t, config).Start(ctx, streams.Config{
 		Brokers: config.Brokers, StateDir: config.StateDir, StateMemory: config.StateMemory,
 		CommitInterval: config.CommitInterval,
-		ClientOptions:  []kgo.Opt{kgo.DialTLSConfig(trust(config.CAFile)), kgo.SASL(login)},
+		ClientOptions:  []kgo.Opt{kgo.DialTLSConfig(trust(t, config.CAFile)), kgo.SASL(login)},
 	})
 	if err == nil {
 		http.Handle("/", instance.Metrics())

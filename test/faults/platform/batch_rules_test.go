@@ -11,7 +11,7 @@ import (
 // The platform test is only as strict as its comparison.
 func TestComparisonPermitsOnlyReportedLosses(t *testing.T) {
 	version := func(n int) record { return record{"n": n} }
-	b := &batch{losses: []span{{2, 4}}, history: map[string]map[string][]change{"t": {
+	b := &batch{t: t, losses: []span{{2, 4}}, history: map[string]map[string][]change{"t": {
 		"1": {{1, version(1)}, {2, version(2)}, {3, nil}},
 		"2": {{4, version(4)}},
 		"3": {{5, version(5)}},

@@ -23,6 +23,7 @@ type change struct {
 
 // batch computes the expected outputs from the journal of the source.
 type batch struct {
+	t must.TB
 	// history has the changes of each table by ID, oldest first.
 	history map[string]map[string][]change
 	// losses are the changes that restores may have lost.
@@ -32,15 +33,15 @@ type batch struct {
 }
 
 func (p *platform) readBatch() *batch {
-	b := &batch{history: map[string]map[string][]change{}, losses: p.losses}
+	b := &batch{t: p.t, history: map[string]map[string][]change{}, losses: p.losses}
 	for _, entry := range must.Get(p.source.query(p.t.Context(), "postgres",
-		"SELECT to_jsonb(journal) FROM journal ORDER BY position")) {
+		"SELECT to_jsonb(journal) FROM journal ORDER BY position"))(p.t) {
 		table, id := entry.text("name"), entry.text("id")
 		if b.history[table] == nil {
 			b.history[table] = map[string][]change{}
 		}
 		content, _ := entry["content"].(map[string]any)
-		b.history[table][id] = append(b.history[table][id], change{int(entry.number("position")), content})
+		b.history[table][id] = append(b.history[table][id], change{int(entry.number(p.t, "position")), content})
 	}
 	p.await("the topic of orders", func(ctx context.Context) (err error) {
 		b.captured, err = p.capturedOrders().read(ctx)
@@ -94,7 +95,7 @@ func (b *batch) totals(keyOf func(order record) string) expectation {
 	sums := map[string]total{}
 	for _, order := range b.orders() {
 		key := keyOf(order)
-		sums[key] = total{sums[key].Orders + 1, sums[key].Cents + order.number("cents")}
+		sums[key] = total{sums[key].Orders + 1, sums[key].Cents + order.number(b.t, "cents")}
 	}
 	delete(sums, "")
 	want := expectation{}
@@ -107,7 +108,7 @@ func (b *batch) totals(keyOf func(order record) string) expectation {
 // latestTime returns the highest event time of all orders.
 func (b *batch) latestTime() (latest int64) {
 	for changes := range maps.Values(b.history["orders"]) {
-		latest = max(latest, changes[0].content.number("placed"))
+		latest = max(latest, changes[0].content.number(b.t, "placed"))
 	}
 	return latest
 }

@@ -88,10 +88,10 @@ func (c *cluster) createTopic(name string) { c.command("topics create --if-not-e
 
 // connect returns a client with the administrator's certificate.
 func (c *cluster) connect(options ...kgo.Opt) *kgo.Client {
-	config, admin := trust(c.p.certFile("ca.pem")), c.p.certFile("admin.pem")
-	config.Certificates = []tls.Certificate{must.Get(tls.LoadX509KeyPair(admin, admin))}
+	config, admin := trust(c.p.t, c.p.certFile("ca.pem")), c.p.certFile("admin.pem")
+	config.Certificates = []tls.Certificate{must.Get(tls.LoadX509KeyPair(admin, admin))(c.p.t)}
 	return must.Get(kgo.NewClient(append(options, kgo.SeedBrokers(c.addresses(adminListener)...),
-		kgo.DialTLSConfig(config), client.WatchBrokers(), kgo.MetadataMinAge(250*time.Millisecond))...))
+		kgo.DialTLSConfig(config), client.WatchBrokers(), kgo.MetadataMinAge(250*time.Millisecond))...))(c.p.t)
 }
 
 func (c *cluster) disconnect() {
@@ -101,9 +101,9 @@ func (c *cluster) disconnect() {
 }
 
 // trust returns a TLS configuration that accepts the certificates of a CA.
-func trust(caFile string) *tls.Config {
+func trust(t must.TB, caFile string) *tls.Config {
 	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(must.Get(os.ReadFile(caFile)))
+	roots.AppendCertsFromPEM(must.Get(os.ReadFile(caFile))(t))
 	return &tls.Config{RootCAs: roots}
 }
 
@@ -111,7 +111,7 @@ func trust(caFile string) *tls.Config {
 const balancedURL = "https://localhost"
 
 // newHTTPClient returns a client that connects to any server that is up, as it would through a load balancer.
-func newHTTPClient(caFile string, servers []string) *http.Client {
+func newHTTPClient(t must.TB, caFile string, servers []string) *http.Client {
 	dial := func(ctx context.Context, network, _ string) (conn net.Conn, err error) {
 		for _, i := range rand.Perm(len(servers)) {
 			if conn, err = new(net.Dialer).DialContext(ctx, network, servers[i]); err == nil {
@@ -121,14 +121,14 @@ func newHTTPClient(caFile string, servers []string) *http.Client {
 		return conn, err
 	}
 	return &http.Client{Transport: &http.Transport{
-		TLSClientConfig: trust(caFile), DialContext: dial, DisableKeepAlives: true,
+		TLSClientConfig: trust(t, caFile), DialContext: dial, DisableKeepAlives: true,
 	}}
 }
 
 // httpClient returns a client for the nodes of the cluster, and a URL with the credentials of a user.
 func (c *cluster) httpClient(user string) (_ *http.Client, url string) {
 	servers := c.addresses(httpListener)[:len(c.nodes)]
-	return newHTTPClient(c.p.certFile("ca.pem"), servers),
+	return newHTTPClient(c.p.t, c.p.certFile("ca.pem"), servers),
 		strings.Replace(balancedURL, "//", "//"+user+":"+passwordOf(user)+"@", 1)
 }
 
@@ -136,10 +136,10 @@ func (c *cluster) httpClient(user string) (_ *http.Client, url string) {
 func (c *cluster) request(ctx context.Context, method, path string, body, result any) error {
 	var content io.Reader
 	if body != nil {
-		content = bytes.NewReader(must.Get(json.Marshal(body)))
+		content = bytes.NewReader(must.Get(json.Marshal(body))(c.p.t))
 	}
 	httpClient, url := c.httpClient(operatorUser)
-	req := must.Get(http.NewRequestWithContext(ctx, method, url+path, content))
+	req := must.Get(http.NewRequestWithContext(ctx, method, url+path, content))(c.p.t)
 	req.Header.Set("Content-Type", "application/json")
 	resp, err := httpClient.Do(req)
 	if err != nil {

@@ -55,7 +55,8 @@ func (c *cluster) writeTestOrder(ctx context.Context) error {
 	if err := c.get(ctx, "/registry/subjects/"+topicOf("orders")+"-value/versions/1", &first); err != nil {
 		return err
 	}
-	value, err := must.Get(avro.Parse(first.Schema)).AppendEncode(bigendian.BigEndian.AppendUint32([]byte{0}, first.ID),
+	parsed := must.Get(avro.Parse(first.Schema))(c.p.t)
+	value, err := parsed.AppendEncode(bigendian.BigEndian.AppendUint32([]byte{0}, first.ID),
 		map[string]any{"id": int64(0), "customer": int64(1), "cents": int64(1), "placed": int64(1)})
 	if err != nil {
 		return fmt.Errorf("encode the order: %w", err)

@@ -59,5 +59,5 @@ func killDatabase(p *platform) {
 	defer s.mu.Unlock()
 	s.conn.Close(p.t.Context())
 	s.Restart()
-	s.conn = must.Get(pgconn.Connect(p.t.Context(), s.URL("postgres")))
+	s.conn = must.Get(pgconn.Connect(p.t.Context(), s.URL("postgres")))(p.t)
 }

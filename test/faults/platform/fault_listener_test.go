@@ -28,8 +28,9 @@ func addListener(p *platform) {
 	}
 	killNode(p)
 
-	partner := must.Get(kgo.NewClient(kgo.SeedBrokers(addresses...), kgo.DialTLSConfig(trust(p.certFile("ca.pem"))),
-		kgo.SASL(scram.Auth{User: operatorUser, Pass: passwordOf(operatorUser)}.AsSha512Mechanism())))
+	partner := must.Get(kgo.NewClient(kgo.SeedBrokers(addresses...),
+		kgo.DialTLSConfig(trust(p.t, p.certFile("ca.pem"))),
+		kgo.SASL(scram.Auth{User: operatorUser, Pass: passwordOf(operatorUser)}.AsSha512Mechanism())))(p.t)
 	defer partner.Close()
 	for _, n := range c.nodes {
 		p.await(fmt.Sprint("the added listener of node ", n.id), func(ctx context.Context) error {

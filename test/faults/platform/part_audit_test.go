@@ -31,8 +31,8 @@ func watchAuditLog(p *platform) {
 // auditedOperations returns what the production cluster has allowed a principal, in the form "OPERATION RESOURCE".
 func (p *platform) auditedOperations(principal string) map[string]bool {
 	allowed := map[string]bool{}
-	for _, file := range must.Get(filepath.Glob(filepath.Join(p.logs, p.cluster.name+"-*.audit"))) {
-		for line := range strings.Lines(string(must.Get(os.ReadFile(file)))) {
+	for _, file := range must.Get(filepath.Glob(filepath.Join(p.logs, p.cluster.name+"-*.audit")))(p.t) {
+		for line := range strings.Lines(string(must.Get(os.ReadFile(file))(p.t))) {
 			var e struct{ Event, Principal, Operation, Resource string }
 			// A kill can cut off a line.
 			if json.Unmarshal([]byte(line), &e) == nil && e.Event == "allowed" && e.Principal == principal {

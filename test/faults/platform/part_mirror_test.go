@@ -35,7 +35,7 @@ func startMirror(p *platform) {
 		"source.cluster.bootstrap.servers":           strings.Join(p.cluster.addresses(clientListener), ","),
 		"source.cluster.security.protocol":           "SASL_SSL",
 		"source.cluster.ssl.truststore.type":         "PEM",
-		"source.cluster.ssl.truststore.certificates": string(must.Get(os.ReadFile(p.certFile("ca.pem")))),
+		"source.cluster.ssl.truststore.certificates": string(must.Get(os.ReadFile(p.certFile("ca.pem")))(p.t)),
 		"source.cluster.sasl.mechanism":              "SCRAM-SHA-512",
 		"source.cluster.sasl.jaas.config": fmt.Sprintf(
 			"org.apache.kafka.common.security.scram.ScramLoginModule required username=%q password=%q;",

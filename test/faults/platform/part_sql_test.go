@@ -63,16 +63,16 @@ func startWindow(p *platform) {
 		if err != nil {
 			return "", nil, err
 		}
-		key := windowKey(row.text("NAME"), row.number("BEGAN"), queryWindow)
+		key := windowKey(row.text("NAME"), row.number(p.t, "BEGAN"), queryWindow)
 		return key, record{"orders": row["ORDERS"], "cents": row["CENTS"]}, nil
 	}
 	want := func(b *batch) expectation {
 		open := windowKey("", b.latestTime(), queryWindow)
 		return b.totals(func(order record) string {
-			if windowKey("", order.number("placed"), queryWindow) == open {
+			if windowKey("", order.number(p.t, "placed"), queryWindow) == open {
 				return ""
 			}
-			return windowKey(b.regionOf(order), order.number("placed"), queryWindow)
+			return windowKey(b.regionOf(order), order.number(p.t, "placed"), queryWindow)
 		})
 	}
 	p.outputs = append(p.outputs, output{name: "SQL window", read: p.cluster.readLog(revenueTopic, decode), want: want})

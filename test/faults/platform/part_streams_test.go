@@ -60,8 +60,8 @@ func startApplication(p *platform) {
 }
 
 func (p *platform) launchApplication() {
-	cmd := exec.Command(must.Get(os.Executable()))
-	cmd.Env = []string{applicationVariable + "=" + string(must.Get(json.Marshal(p.application.config)))}
+	cmd := exec.Command(must.Get(os.Executable())(p.t))
+	cmd.Env = []string{applicationVariable + "=" + string(must.Get(json.Marshal(p.application.config))(p.t))}
 	p.application.process = p.run("application", cmd)
 }
 
@@ -69,7 +69,7 @@ func (p *platform) launchApplication() {
 var skippedRecords = regexp.MustCompile(`(?m)^\w+_(dropped|failed|skipped)_records_total\S* [1-9].*$`)
 
 func (a *application) checkMetrics(ctx context.Context) error {
-	req := must.Get(http.NewRequestWithContext(ctx, http.MethodGet, "http://"+a.config.Metrics, nil))
+	req := must.Get(http.NewRequestWithContext(ctx, http.MethodGet, "http://"+a.config.Metrics, nil))(a.t)
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return err
@@ -93,7 +93,7 @@ func addApplicationWindows(p *platform) {
 	}
 	want := func(b *batch) expectation {
 		return b.totals(func(o record) string {
-			return windowKey(o.text("customer"), o.number("placed"), applicationWindow)
+			return windowKey(o.text("customer"), o.number(p.t, "placed"), applicationWindow)
 		})
 	}
 	p.outputs = append(p.outputs,

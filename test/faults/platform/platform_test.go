@@ -120,7 +120,7 @@ func newPlatform(t *testing.T, seed int, planned []fault) *platform {
 	must.OK(t, os.MkdirAll(*logRoot, 0o750))
 	p := &platform{
 		t: t, seed: seed, began: time.Now(), random: newRandom(seed, 0), certs: t.TempDir(), schemas: schemaCache{},
-		logs: must.Get(os.MkdirTemp(*logRoot, fmt.Sprintf("platform-seed-%d-", seed))),
+		logs: must.Get(os.MkdirTemp(*logRoot, fmt.Sprintf("platform-seed-%d-", seed)))(t),
 		ctx:  t.Context(), attemptTimeout: time.Minute, waitTimeout: *waitTimeout, windowRetentionDays: 10_000,
 		commitInterval: 500 * time.Millisecond,
 		// The processes have small heaps, so they would spend much of their time collecting garbage.
@@ -207,7 +207,7 @@ func (p *platform) logf(format string, args ...any) {
 
 // openLog opens a file in p.logs for appending.
 func (p *platform) openLog(name string) *os.File {
-	file := must.Get(os.OpenFile(filepath.Join(p.logs, name), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600))
+	file := must.Get(os.OpenFile(filepath.Join(p.logs, name), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600))(p.t)
 	p.t.Cleanup(func() { file.Close() })
 	return file
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"syscall"
+	"testing"
 
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/test/harness/moldau"
@@ -16,6 +17,7 @@ import (
 // process is a node or an application. The test fails if it exits without being told to.
 type process struct {
 	*moldau.Process
+	t          *testing.T
 	name       string
 	shouldExit bool
 }
@@ -25,7 +27,7 @@ func (p *platform) run(name string, cmd *exec.Cmd) *process {
 	log := p.openLog(name + ".log")
 	cmd.Stdout = log
 	cmd.Env = append(cmd.Env, fmt.Sprint("GOGC=", p.gcPercent), "GOMAXPROCS="+os.Getenv("GOMAXPROCS"))
-	started := &process{Process: must.Get(moldau.Run(cmd, log)), name: name}
+	started := &process{Process: must.Get(moldau.Run(cmd, log))(p.t), t: p.t, name: name}
 	p.processes = append(p.processes, started)
 	p.t.Cleanup(started.kill)
 	return started
@@ -66,7 +68,7 @@ func (pr *process) stop() error {
 
 // signalChildren sends a signal to the tasks and the SQL process of a node.
 func (pr *process) signalChildren(signal syscall.Signal) {
-	for pid := range must.Get(moldau.Children(context.Background(), pr.PID())) {
+	for pid := range must.Get(moldau.Children(context.Background(), pr.PID()))(pr.t) {
 		syscall.Kill(pid, signal) // The child may have exited already.
 	}
 }

@@ -55,7 +55,9 @@ func (r record) text(name string) string {
 	return fmt.Sprint(value)
 }
 
-func (r record) number(name string) int64 { return must.Get(strconv.ParseInt(r.text(name), 10, 64)) }
+func (r record) number(t must.TB, name string) int64 {
+	return must.Get(strconv.ParseInt(r.text(name), 10, 64))(t)
+}
 
 // byID returns records as the rows of an output.
 func byID(records []record) rows {
@@ -128,7 +130,7 @@ func (p *platform) cacheSchemas() {
 		err := p.cluster.get(ctx, "/registry/schemas", &listed)
 		for _, s := range listed {
 			if s.SchemaType == "" || s.SchemaType == "AVRO" {
-				p.schemas[s.ID] = must.Get(avro.Parse(s.Schema))
+				p.schemas[s.ID] = must.Get(avro.Parse(s.Schema))(p.t)
 			}
 		}
 		return err
@@ -147,7 +149,7 @@ func (p *platform) decodeAvro(ctx context.Context, data []byte) (record, error) 
 		if err := p.cluster.get(ctx, fmt.Sprint("/registry/schemas/ids/", id), &response); err != nil {
 			return nil, err
 		}
-		p.schemas[id] = must.Get(avro.Parse(response.Schema))
+		p.schemas[id] = must.Get(avro.Parse(response.Schema))(p.t)
 	}
 	var r map[string]any
 	_, err := p.schemas[id].Decode(data[headerSize:], &r)

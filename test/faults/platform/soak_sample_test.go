@@ -115,7 +115,7 @@ func (s *soak) countCPU(name string, pid int, used growth.Process) {
 var taskArguments = regexp.MustCompile(`--run="([^"]+)" (\d+)`)
 
 func (s *soak) sampleNode(ctx context.Context, n *node) {
-	metrics := growth.Scrape(ctx, newHTTPClient(s.certFile("ca.pem"), []string{n.http}), balancedURL+"/metrics")
+	metrics := growth.Scrape(ctx, newHTTPClient(s.t, s.certFile("ca.pem"), []string{n.http}), balancedURL+"/metrics")
 	s.sampleProcess(n.name, n.PID(), nodeMemory, metrics.Get("go_goroutines"))
 	// With GOGC=100, the next collection is due at twice the live heap.
 	s.record(nodeHeap, n.name+" heap", metrics.Get("go_memstats_next_gc_bytes")/2/growth.MiB)

@@ -67,7 +67,7 @@ func startSource(t *testing.T, random *rand.Rand) *source {
 		Postgres: dataserver.StartPostgres(t), t: t, random: random, priceScale: 2, loadInterval: time.Second,
 		stopLoad: func() {}, clock: time.Date(2020, time.January, 1, 0, 0, 0, 0, time.UTC),
 	}
-	s.conn = must.Get(pgconn.Connect(t.Context(), s.URL("postgres")))
+	s.conn = must.Get(pgconn.Connect(t.Context(), s.URL("postgres")))(t)
 	t.Cleanup(func() {
 		s.stopLoad()
 		s.conn.Close(context.Background())
@@ -115,7 +115,7 @@ func (s *source) priceType() string {
 
 // position returns the position of the latest change in the journal.
 func (s *source) position() int {
-	return must.Get(strconv.Atoi(s.exec("SELECT max(position) FROM journal")))
+	return must.Get(strconv.Atoi(s.exec("SELECT max(position) FROM journal")))(s.t)
 }
 
 // placeOrders commits orders with the given event time between them, and returns the ID of the last one.
@@ -220,7 +220,7 @@ func (s *source) query(ctx context.Context, database, sql string) (records []rec
 	defer conn.Close(ctx)
 	result := conn.ExecParams(ctx, sql, nil, nil, nil, nil).Read()
 	for _, values := range result.Rows {
-		records = append(records, must.Get(decodeJSON(values[0])))
+		records = append(records, must.Get(decodeJSON(values[0]))(s.t))
 	}
 	return records, result.Err
 }

@@ -58,7 +58,7 @@ func startS3Store(t *testing.T) *store {
 	server := storeserver.StartMinIO(t)
 	address := strings.TrimPrefix(server.Endpoint, "http://")
 	b := s3Bucket{dataserver.StartProxy(t, address), must.Get(minio.New(address,
-		&minio.Options{Creds: credentials.NewStaticV4(storeserver.User, storeserver.Secret, "")}))}
+		&minio.Options{Creds: credentials.NewStaticV4(storeserver.User, storeserver.Secret, "")}))(t)}
 	server.Endpoint = "http://" + b.Addr
 	return &store{bucket: b, clusterURL: server.URL("production"), endpoint: server.Endpoint, environment: server.Env}
 }
@@ -86,11 +86,14 @@ func (b s3Bucket) list(ctx context.Context, directory string) (map[string]string
 }
 
 // directoryBucket is a symbolic link to a directory.
-type directoryBucket struct{ link, target string }
+type directoryBucket struct {
+	t            *testing.T
+	link, target string
+}
 
 func newDirectoryStore(t *testing.T) *store {
 	root := dataserver.Dir(t) // Unlike t.TempDir, its name needs no escaping in a URL.
-	b := directoryBucket{filepath.Join(root, storeserver.Bucket), filepath.Join(root, "objects")}
+	b := directoryBucket{t, filepath.Join(root, storeserver.Bucket), filepath.Join(root, "objects")}
 	must.OK(t, os.Mkdir(b.target, 0o750))
 	b.pointTo(b.target)
 	return &store{
@@ -121,5 +124,5 @@ func (b directoryBucket) Interrupt() (resume func()) {
 }
 
 func (b directoryBucket) pointTo(target string) {
-	must.Get(0, errors.Join(os.Symlink(target, b.link+".next"), os.Rename(b.link+".next", b.link)))
+	must.OK(b.t, errors.Join(os.Symlink(target, b.link+".next"), os.Rename(b.link+".next", b.link)))
 }

@@ -78,7 +78,7 @@ func startDisklessCluster(ctx context.Context, t *testing.T) *harness.Cluster {
 
 // checkRackTraffic checks that only the nodes 1 and 2 have uploaded records and served consumers.
 func checkRackTraffic(ctx context.Context, t *testing.T, addr string) {
-	cl := must.Get(kgo.NewClient(kgo.SeedBrokers(addr)))
+	cl := must.Get(kgo.NewClient(kgo.SeedBrokers(addr)))(t)
 	defer cl.Close()
 	for id, hasClients := range map[int]bool{1: true, 2: true, 3: false} {
 		status := callStore(ctx, t, cl.Broker(id), storetag.Status).Diskless

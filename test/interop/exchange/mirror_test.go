@@ -90,15 +90,15 @@ func newMirrorSource(t *testing.T) (_ *chain, flags []string) {
 		w.createTopic(ctx, ordersTopic, ordersPartitions, nil)
 		w.createTopic(ctx, invoicesTopic, 1, nil)
 	})
-	ca := must.Get(ssl.NewCA("test", time.Hour))
-	identity := must.Get(ca.Issue(ssl.Subject{Name: "source", Hosts: []string{"127.0.0.1"}}, time.Hour))
+	ca := must.Get(ssl.NewCA("test", time.Hour))(t)
+	identity := must.Get(ca.Issue(ssl.Subject{Name: "source", Hosts: []string{"127.0.0.1"}}, time.Hour))(t)
 	addr, dir := testport.Address(t), t.TempDir()
 	keyStore, client := filepath.Join(dir, "source.pem"), filepath.Join(dir, "client.properties")
 	const login = "sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required"
 	for file, lines := range map[string][]string{
 		keyStore: {string(identity.PEM())},
 		ch.node.PropertiesFile(): {
-			string(must.Get(os.ReadFile(ch.node.PropertiesFile()))),
+			string(must.Get(os.ReadFile(ch.node.PropertiesFile()))(t)),
 			"listeners=PLAINTEXT://" + ch.node.Addr() + ",CONTROLLER://" + ch.node.ControllerAddr() +
 				",SASL_SSL://" + addr,
 			"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL_SSL:SASL_SSL",
@@ -208,8 +208,8 @@ func compareMirror(ctx context.Context, source, standby *chain) {
 
 // readBatches returns the contents of a partition's segments, from the batch that contains the offset start.
 func (ch *chain) readBatches(dir string, start int64) (all []byte) {
-	for _, file := range must.Get(filepath.Glob(filepath.Join(ch.dirs[0], dir, "*.log"))) {
-		for b, err := range record.Batches(must.Get(os.ReadFile(file))) {
+	for _, file := range must.Get(filepath.Glob(filepath.Join(ch.dirs[0], dir, "*.log")))(ch.t) {
+		for b, err := range record.Batches(must.Get(os.ReadFile(file))(ch.t)) {
 			check(ch.t, err, "read "+file)
 			if int64(b.LastOffset()) >= start {
 				all = append(all, b...)

@@ -68,7 +68,7 @@ func startQueue(ctx context.Context, t *testing.T) string {
 		output, err := exec.CommandContext(ctx, binary, args...).CombinedOutput()
 		check(t, err, command+": "+string(output))
 	}
-	cl := must.Get(kgo.NewClient(kgo.SeedBrokers(c.Brokers...), kgo.DefaultProduceTopic("jobs")))
+	cl := must.Get(kgo.NewClient(kgo.SeedBrokers(c.Brokers...), kgo.DefaultProduceTopic("jobs")))(t)
 	defer cl.Close()
 	expiresIn := func(d time.Duration) []kgo.RecordHeader {
 		return []kgo.RecordHeader{{Key: "expires-at", Value: time.Now().Add(d).AppendFormat(nil, time.RFC3339)}}

@@ -65,9 +65,9 @@ var (
 
 func readCases(t *testing.T, dir string) (cases []*testCase) {
 	t.Helper()
-	for _, path := range must.Get(filepath.Glob(filepath.Join(dir, "*.json"))) {
+	for _, path := range must.Get(filepath.Glob(filepath.Join(dir, "*.json")))(t) {
 		var file struct{ Tests []json.RawMessage }
-		if err := json.Unmarshal(commentLine.ReplaceAll(must.Get(os.ReadFile(path)), nil), &file); err != nil {
+		if err := json.Unmarshal(commentLine.ReplaceAll(must.Get(os.ReadFile(path))(t), nil), &file); err != nil {
 			t.Fatalf("%s: %v", path, err)
 		}
 		for _, text := range file.Tests {

@@ -15,7 +15,6 @@ import (
 	"github.com/shopspring/decimal"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/schema/jsontree"
 	"moldau.dev/moldau/internal/schema/serde"
 	"moldau.dev/moldau/internal/sql/catalog"
@@ -36,7 +35,7 @@ func (e *execution) compareOutputs() error {
 	}
 	// ksqlDB's runner checks nothing if a case expects no output. This runner requires that there is none.
 	for _, name := range e.box.Planner.Catalog.SourceNames() {
-		if source := must.Get(e.box.Source(name)); source.IsDerived && len(e.Outputs) == 0 {
+		if source := orAbort(e.box.Source(name)); source.IsDerived && len(e.Outputs) == 0 {
 			byTopic[source.Topic] = nil
 		}
 	}

@@ -18,7 +18,7 @@ var (
 // TestCases fails if a case fails that knownFailuresPath does not list, or if a listed case passes.
 func TestCases(t *testing.T) {
 	files, names := regexp.MustCompile("^("+*filePattern+")$"), regexp.MustCompile(*casePattern)
-	r := newReport()
+	r := newReport(t)
 	// hasFailed is indexed by the ID, which several cases may share.
 	hasFailed := map[string]bool{}
 	for _, c := range readCases(t, *testsDir) {

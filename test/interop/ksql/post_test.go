@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/schema"
 	"moldau.dev/moldau/internal/schema/serde"
 	"moldau.dev/moldau/internal/sql/catalog"
@@ -45,7 +44,7 @@ type formatCondition struct {
 
 func (e *execution) checkPostConditions() error {
 	for _, want := range e.Post.Sources {
-		if err := want.check(must.Get(e.box.Source(want.Name))); err != nil {
+		if err := want.check(orAbort(e.box.Source(want.Name))); err != nil {
 			return fmt.Errorf("source %s: %w", want.Name, err)
 		}
 	}
@@ -103,8 +102,8 @@ func parseSchema(text string) *catalog.Source {
 		syntax.Header: catalog.Header, syntax.Headers: catalog.Header,
 	}
 	s := new(catalog.Source)
-	for _, c := range must.Get(syntax.ParseColumns(text)) {
-		t := must.Get(expr.ResolveType(c.Type, nil))
+	for _, c := range orAbort(syntax.ParseColumns(text)) {
+		t := orAbort(expr.ResolveType(c.Type, nil))
 		s.Columns = append(s.Columns, catalog.Column{Name: c.Name, Type: t, Role: roles[c.Constraint]})
 	}
 	return s

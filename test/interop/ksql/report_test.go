@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"testing"
 
 	"moldau.dev/moldau/internal/base/must"
 )
@@ -31,9 +32,9 @@ type cause struct {
 	failed       []*testCase
 }
 
-func newReport() *report {
+func newReport(t testing.TB) *report {
 	r := &report{causeOf: map[string]*cause{}}
-	content := strings.TrimSpace(string(must.Get(os.ReadFile(knownFailuresPath))))
+	content := strings.TrimSpace(string(must.Get(os.ReadFile(knownFailuresPath))(t)))
 	for paragraph := range strings.SplitSeq(content, "\n\n") {
 		items := strings.Split(paragraph, "\n- ")
 		kind, reason, _ := strings.Cut(items[0], ": ")

@@ -42,6 +42,14 @@ type execution struct {
 	box *sandbox.Sandbox
 }
 
+// orAbort returns value. If err is not nil, it aborts the current case with a panic that execution.run recovers.
+func orAbort[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
+}
+
 func (e *execution) run() (err error) {
 	defer func() {
 		switch p := recover().(type) {

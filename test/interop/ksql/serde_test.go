@@ -16,7 +16,6 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/jdk"
-	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/schema"
 	"moldau.dev/moldau/internal/schema/jsontree"
 	"moldau.dev/moldau/internal/schema/serde"
@@ -33,7 +32,7 @@ func parse(text json.RawMessage) jsontree.Node {
 	if text == nil {
 		return nil
 	}
-	return must.Get(jsontree.Parse(text))
+	return orAbort(jsontree.Parse(text))
 }
 
 // textOf returns the content of a string, or the JSON of another value.
@@ -76,23 +75,23 @@ func (e *execution) schemas() *serde.Schemas {
 var parsedSchemas serde.Cache
 
 func (e *execution) latestSchema(p format.Part) (int32, *schema.Schema) {
-	id := must.Get(e.schemas().Version(p.Subject(), -1)).ID
-	return id, must.Get(e.schemas().ByID(schema.ID{Number: id}, "")).Parsed()
+	id := orAbort(e.schemas().Version(p.Subject(), -1)).ID
+	return id, orAbort(e.schemas().ByID(schema.ID{Number: id}, "")).Parsed()
 }
 
 func (e *execution) encode(p format.Part, node jsontree.Node) []byte {
 	write := func(dst []byte, target *schema.Schema) []byte {
-		s := must.Get(p.Language().Derive(target, p.Format.SchemaName))
-		return must.Get(must.Get(p.Language().NewWriter(s, target))(dst, toConnect(s, node)))
+		s := orAbort(p.Language().Derive(target, p.Format.SchemaName))
+		return orAbort(orAbort(p.Language().NewWriter(s, target))(dst, toConnect(s, node)))
 	}
 	switch name := p.Format.Name; {
 	case node.IsNull():
 		return nil
 	case name == format.JSON:
-		return must.Get(serde.Compact(nil, node.Source()))
+		return orAbort(serde.Compact(nil, node.Source()))
 	case name == format.ProtobufNoSR:
-		return write(nil, must.Get(p.Schema()))[1:]
-	case must.Get(format.FeaturesOf(name)).HasSchema:
+		return write(nil, orAbort(p.Schema()))[1:]
+	case orAbort(format.FeaturesOf(name)).HasSchema:
 		id, target := e.latestSchema(p)
 		return write(schema.AppendID(nil, id), target)
 	case kafkaKind(p) == types.IntegerKind:
@@ -106,7 +105,7 @@ func (e *execution) encode(p format.Part, node jsontree.Node) []byte {
 }
 
 func numberOf(node jsontree.Node) decimal.Decimal {
-	return must.Get(decimal.NewFromString(textOf(node)))
+	return orAbort(decimal.NewFromString(textOf(node)))
 }
 
 func toConnect(s *connect.Schema, node jsontree.Node) any {
@@ -143,15 +142,15 @@ func toConnect(s *connect.Schema, node jsontree.Node) any {
 func scalarToConnect(s *connect.Schema, text string) any {
 	switch {
 	case s.Type <= connect.TypeInt64:
-		return values.FromInt64(s.Type, must.Get(strconv.ParseInt(text, 10, 64)))
+		return values.FromInt64(s.Type, orAbort(strconv.ParseInt(text, 10, 64)))
 	case s.Type <= connect.TypeFloat64:
-		return values.FromFloat64(s.Type, must.Get(strconv.ParseFloat(text, 64)))
+		return values.FromFloat64(s.Type, orAbort(strconv.ParseFloat(text, 64)))
 	case s.Type == connect.TypeBoolean:
 		return strings.EqualFold(text, "true")
 	case s.Name == connect.DecimalName:
-		return connect.DecimalBytes(must.Get(decimal.NewFromString(text)).Round(int32(s.Scale())).Coefficient())
+		return connect.DecimalBytes(orAbort(decimal.NewFromString(text)).Round(int32(s.Scale())).Coefficient())
 	case s.Type == connect.TypeBytes:
-		return must.Get(base64.StdEncoding.DecodeString(text))
+		return orAbort(base64.StdEncoding.DecodeString(text))
 	}
 	return text
 }
@@ -159,7 +158,7 @@ func scalarToConnect(s *connect.Schema, text string) any {
 // decode returns a tree of map[string]any, []any, string, []byte, bool, int64, float64 and decimal.Decimal.
 func (e *execution) decode(p format.Part, data []byte) any {
 	read := func(source *schema.Schema, payload []byte) any {
-		return fromConnect(must.Get(must.Get(p.Language().NewReader(source))(payload)))
+		return fromConnect(orAbort(orAbort(p.Language().NewReader(source))(payload)))
 	}
 	switch name := p.Format.Name; {
 	case data == nil:
@@ -167,10 +166,10 @@ func (e *execution) decode(p format.Part, data []byte) any {
 	case name == format.JSON:
 		return e.fromJSON(parse(data))
 	case name == format.ProtobufNoSR:
-		return read(must.Get(p.Schema()), slices.Concat([]byte{0}, data))
-	case must.Get(format.FeaturesOf(name)).HasSchema:
+		return read(orAbort(p.Schema()), slices.Concat([]byte{0}, data))
+	case orAbort(format.FeaturesOf(name)).HasSchema:
 		id, payload, _ := schema.ReadID(data)
-		return read(must.Get(e.schemas().ByID(id, "")).Parsed(), payload)
+		return read(orAbort(e.schemas().ByID(id, "")).Parsed(), payload)
 	case kafkaKind(p) == types.IntegerKind && len(data) == 4:
 		return int64(int32(binary.BigEndian.Uint32(data)))
 	case kafkaKind(p) == types.BigintKind && len(data) == 8:

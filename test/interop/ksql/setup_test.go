@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"moldau.dev/moldau/internal/base/jdk"
-	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/schema/registryclient"
 	"moldau.dev/moldau/internal/sql/format"
 	"moldau.dev/moldau/internal/sql/sandbox"
@@ -103,7 +102,7 @@ func (e *execution) initialSchemas(declared *sandbox.Sandbox) []memregistry.Vers
 	}
 	topics := slices.Clone(e.Topics)
 	for _, name := range declared.Planner.Catalog.SourceNames() {
-		if topic := must.Get(declared.Source(name)).Topic; !e.listsTopic(topic) {
+		if topic := orAbort(declared.Source(name)).Topic; !e.listsTopic(topic) {
 			topics = append(topics, topicSpec{Name: topic})
 		}
 	}

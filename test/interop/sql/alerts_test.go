@@ -64,9 +64,9 @@ func TestDoctorReportsFailingQueriesAndSkippedRows(t *testing.T) {
 		}
 		return nil
 	})
-	resp := must.Get(http.Get("http://" + n.http + "/api/v1/doctor"))
+	resp := must.Get(http.Get("http://" + n.http + "/api/v1/doctor"))(t)
 	defer resp.Body.Close()
-	if text := string(must.Get(io.ReadAll(resp.Body))); !strings.Contains(text, "1 SQL query is failing") {
+	if text := string(must.Get(io.ReadAll(resp.Body))(t)); !strings.Contains(text, "1 SQL query is failing") {
 		t.Errorf("the console has the findings %s", text)
 	}
 }

@@ -185,7 +185,7 @@ func TestForwardedRequestsAreBounded(t *testing.T) {
 func TestCallsBetweenBrokersAreExemptFromQuotas(t *testing.T) {
 	var forward, exempt request.Context
 	Handlers{}.Serve(t.Context(), &forward, Forwarded{})
-	must.Get(new(Router).Exempt(t.Context(), &exempt, 1))
+	must.Get(new(Router).Exempt(t.Context(), &exempt, 1))(t)
 	if !forward.IsFromBroker || !exempt.IsFromBroker {
 		t.Errorf("IsFromBroker is %t after Serve, and %t after Exempt", forward.IsFromBroker, exempt.IsFromBroker)
 	}

@@ -18,6 +18,7 @@ import (
 
 // model is a log with the naive state that it should lead to. A record's value is its offset.
 type model struct {
+	t          must.TB
 	log        []record.Batch
 	end, dirty kafka.Offset
 	// waiting maps the value of each waiting record to its key, which is empty for null.
@@ -49,11 +50,11 @@ func (m *model) compact(deletesEnd kafka.Offset) {
 		Memory: make([]byte, 1024), LoadFactor: 0.9, NowMs: 1,
 	})
 	for _, b := range m.log {
-		must.Get(pass.Index(b))
+		must.Get(pass.Index(b))(m.t)
 	}
 	var kept []record.Batch
 	for _, b := range m.log {
-		if b := must.Get(pass.Filter(b)); b != nil {
+		if b := must.Get(pass.Filter(b))(m.t); b != nil {
 			kept = append(kept, b.Clone())
 		}
 	}
@@ -64,7 +65,7 @@ func (m *model) compact(deletesEnd kafka.Offset) {
 func (m *model) check(t *rapid.T, s *Schedule) {
 	for _, b := range m.log {
 		if b.BaseOffset() >= s.Next {
-			must.Get(s.Apply(b))
+			must.Get(s.Apply(b))(t)
 		}
 	}
 	err := s.Commit(m.end, 0)
@@ -82,10 +83,10 @@ func (m *model) check(t *rapid.T, s *Schedule) {
 
 // Clients write between the leader's decision and its append, and compaction overtakes a follower.
 func TestEveryReplicaOfACompactedLogMatchesTheModel(t *testing.T) {
-	db := must.Get(localstore.Memory("", nil))
-	empty := func() *Schedule { return must.Get(Open(must.Get(db.Open("")))) }
+	db := must.Get(localstore.Memory("", nil))(t)
+	empty := func() *Schedule { return must.Get(Open(must.Get(db.Open(""))(t)))(t) }
 	proptest.Check(t, func(t *rapid.T) {
-		m, leader, follower := &model{waiting: map[string]string{}}, empty(), empty()
+		m, leader, follower := &model{t: t, waiting: map[string]string{}}, empty(), empty()
 		t.Repeat(map[string]func(*rapid.T){
 			"produce": m.produce,
 			"compact": func(*rapid.T) { m.compact(follower.Next) },
@@ -98,7 +99,7 @@ func TestEveryReplicaOfACompactedLogMatchesTheModel(t *testing.T) {
 				}
 				m.append(b)
 				reader := empty()
-				must.Get(reader.Apply(b))
+				must.Get(reader.Apply(b))(t)
 				for r := range reader.Outbox.Messages.All() {
 					delete(m.waiting, string(r.Value))
 				}

@@ -115,7 +115,7 @@ func (f *fixture) do(words []string) any {
 	case "failover":
 		f.Partition = New(f.now, f.Config, f.stored)
 	default:
-		panic(words[0])
+		return "unknown command " + words[0]
 	}
 	return fmt.Sprint("start ", f.start)
 }

@@ -17,6 +17,7 @@ import (
 	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/broker/internal/coordinator/coordinatortest"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/protocol"
@@ -30,23 +31,21 @@ const coldAfter = 10 * time.Second
 // fixture is a shard with an in-memory log.
 type fixture struct {
 	*Shard
+	t   must.TB
 	log []Record
 	now time.Time
 }
 
-func newFixture(updatesPerSnapshot int) *fixture {
+func newFixture(t must.TB, updatesPerSnapshot int) *fixture {
 	env := coordinator.Env{Journal: &coordinator.Journal{}, Timers: &coordinator.Timers{}}
-	fx := &fixture{Shard: NewShard(Options{env, updatesPerSnapshot, coldAfter})}
+	fx := &fixture{t: t, Shard: NewShard(Options{env, updatesPerSnapshot, coldAfter})}
 	_, fx.image = coordinatortest.MetadataWithLeader("t", 3, 1, 0)
 	return fx
 }
 
 func (fx *fixture) append(r Result) []Record {
 	for _, record := range r.Records {
-		decoded, err := Codec{}.Decode(Codec{}.Encode(record))
-		if err != nil {
-			panic(err)
-		}
+		decoded := must.Get(Codec{}.Decode(Codec{}.Encode(record)))(fx.t)
 		fx.Replay(kafka.Offset(len(fx.log)), coordinator.NoProducer, decoded)
 		fx.log = append(fx.log, decoded)
 	}
@@ -70,9 +69,9 @@ func forEachKafkaRecord(t testing.TB, each func(scenario string, key, value []by
 // the same bytes.
 func TestRecordsMatchApacheKafka(t *testing.T) {
 	fixtures := map[string]*fixture{
-		"two-consumers": newFixture(500),
-		"errors":        newFixture(500),
-		"snapshots":     newFixture(3),
+		"two-consumers": newFixture(t, 500),
+		"errors":        newFixture(t, 500),
+		"snapshots":     newFixture(t, 3),
 	}
 	forEachKafkaRecord(t, func(scenario string, key, value []byte) {
 		want, err := Codec{}.Decode(key, value)
@@ -107,15 +106,15 @@ func TestRecordsMatchApacheKafka(t *testing.T) {
 
 func FuzzDecode(f *testing.F) {
 	forEachKafkaRecord(f, func(_ string, key, value []byte) { f.Add(key, value) })
-	f.Fuzz(func(_ *testing.T, key, value []byte) {
+	f.Fuzz(func(t *testing.T, key, value []byte) {
 		if r, err := (Codec{}).Decode(key, value); err == nil {
-			newFixture(1).append(Result{Records: []Record{r, r}})
+			newFixture(t, 1).append(Result{Records: []Record{r, r}})
 		}
 	})
 }
 
 func TestShareCoordinatorScriptProducesExpectedOutput(t *testing.T) {
-	fx := newFixture(2)
+	fx := newFixture(t, 2)
 	apis := map[string]kmsg.Key{
 		"initialize": kmsg.InitializeShareGroupState,
 		"read":       kmsg.ReadShareGroupState,
@@ -181,7 +180,7 @@ func TestRandomWritesMatchModel(t *testing.T) {
 	}
 	for seed := range testtier.Pick[uint64](20, 100) {
 		rng, models := rand.New(rand.NewPCG(seed, 0)), map[Key]*model{}
-		fx := newFixture(rng.IntN(8))
+		fx := newFixture(t, rng.IntN(8))
 		for range 100 {
 			req := Request{API: kmsg.WriteShareGroupState, Key: Key{"g", topicID, rng.Int32N(3)}}
 			switch m := models[req.Key]; {
@@ -210,7 +209,7 @@ func TestRandomWritesMatchModel(t *testing.T) {
 			fx.append(r)
 			fx.now = fx.now.Add(time.Second)
 			fx.append(fx.Expire(fx.now, coordinator.TimerKey{}))
-			next := newFixture(0)
+			next := newFixture(t, 0)
 			next.append(Result{Records: fx.log[fx.OldestNeededOffset(kafka.Offset(len(fx.log))):]})
 			if len(next.states) != len(models) {
 				t.Fatalf("seed %d: %d states are loaded, want %d", seed, len(next.states), len(models))

@@ -17,7 +17,6 @@ import (
 
 	"moldau.dev/moldau/broker/internal/sim"
 	"moldau.dev/moldau/internal/base/bubble"
-	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/delaytag"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -285,7 +284,11 @@ func (m *machine) openIndexes(string, *slog.Logger) (localstore.DB, error) {
 }
 
 func (d indexDisk) Open(name string) (localstore.Store, error) {
-	s := indexStore{must.Get(d.DB.Open(name)), func(entries map[string][]byte) { d.saved.Store(name, entries) }}
+	store, err := d.DB.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	s := indexStore{store, func(entries map[string][]byte) { d.saved.Store(name, entries) }}
 	if entries, ok := d.saved.Load(name); ok {
 		for key, value := range entries.(map[string][]byte) {
 			s.Set([]byte(key), value)

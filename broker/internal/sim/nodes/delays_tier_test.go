@@ -33,7 +33,7 @@ func (c *cluster) scheduleForTomorrow() kafka.Offset {
 	r := kgo.Record{
 		Topic: delayTopic, Value: []byte("v"), Headers: []kgo.RecordHeader{{Key: "deliver-after", Value: []byte("1d")}},
 	}
-	first := must.Get(c.operator.ProduceSync(c.ctx, new(r)).First())
+	first := must.Get(c.operator.ProduceSync(c.ctx, new(r)).First())(c.t)
 	time.Sleep(6 * time.Second)
 	c.must(c.operator.ProduceSync(c.ctx, new(r)).FirstErr())
 	return kafka.Offset(first.Offset)

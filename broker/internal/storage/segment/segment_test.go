@@ -150,8 +150,8 @@ func TestDamagedFirstHeaderOfASealedSegmentIsNotServed(t *testing.T) {
 	fs := memfs.New()
 	s := newTestSegment(t, fs, 0, 1)
 	must.OK(t, s.Seal())
-	f := must.Get(fs.OpenFile(s.Path(), os.O_RDWR, 0))
-	must.Get(f.WriteAt(make([]byte, 12), 0))
+	f := must.Get(fs.OpenFile(s.Path(), os.O_RDWR, 0))(t)
+	must.Get(f.WriteAt(make([]byte, 12), 0))(t)
 	must.OK(t, f.Close())
 	_, _, err := s.Read(0, 1<<20, 1, true)
 	if _, isCorrupt := errors.AsType[*CorruptError](err); !isCorrupt {

@@ -128,7 +128,7 @@ func TestReadAheadPausesUnlessItsReaderFallsBehind(t *testing.T) {
 			began := time.Now()
 			for offset := from; offset < to; offset++ {
 				query := Query{From: offset, UpTo: to, MinOne: true}
-				got := must.Get(await(t.Context(), func() (Result, error) { return f.Read(f.log, query) }))
+				got := must.Get(await(t.Context(), func() (Result, error) { return f.Read(f.log, query) }))(t)
 				got.Records.Release()
 				f.log.HighWatermark += 2
 			}

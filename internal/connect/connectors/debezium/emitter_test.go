@@ -32,7 +32,7 @@ func takeFields(e *Emitter, names ...string) (lines []string) {
 
 func TestResumedTransactionContinuesItsNumbering(t *testing.T) {
 	e, people := newPeople(t, "provide.transaction.metadata=true")
-	pets := must.Get(e.NewTable(TableID{"public", "pets"}, people.Columns, nil))
+	pets := must.Get(e.NewTable(TableID{"public", "pets"}, people.Columns, nil))(t)
 	row, source := []any{int32(1), "Ada"}, e.Source(Source{})
 	e.Discard(func() {
 		e.Begin("7", "7:1", time.Time{})
@@ -107,7 +107,7 @@ func TestFailuresAreToleratedOnlyAsConfigured(t *testing.T) {
 		table := must.Get(e.NewTable(TableID{"public", "t"}, []Column{
 			{Name: "required", Schema: &connect.Schema{Type: connect.TypeInt32}},
 			{Name: "optional", Schema: &connect.Schema{Type: connect.TypeInt32, Optional: true}},
-		}, nil))
+		}, nil))(t)
 		_, requiredErr := e.ConversionFailed(table, 0, nil, cause)
 		_, optionalErr := e.ConversionFailed(table, 1, nil, cause)
 		got := []bool{requiredErr != nil, optionalErr != nil, e.ProcessingFailed(cause) != nil}
@@ -189,7 +189,7 @@ func TestTruncationCutsBytesButNotDecimals(t *testing.T) {
 	table := must.Get(e.NewTable(TableID{"public", "t"}, []Column{
 		{Name: "data", Schema: &connect.Schema{Type: connect.TypeBytes}, Length: Unknown},
 		{Name: "price", Schema: connect.DecimalSchema(2), Length: 10},
-	}, nil))
+	}, nil))(t)
 	e.Read(table, []any{[]byte{1, 2}, []byte{1, 2}}, e.Source(Source{}))
 	after := e.Take()[0].Value.Value.(*connect.Struct).Get("after").(*connect.Struct)
 	if diff := cmp.Diff([]any{[]byte{1}, []byte{1, 2}}, after.Values); diff != "" {

@@ -31,7 +31,7 @@ func (d *emptyDatabase) ReadChunk(
 func newSnapshots(t *testing.T, offsets ...connect.Offset) (*Snapshots[int], *emptyDatabase, *connecttest.Monitor) {
 	db, monitor := new(emptyDatabase), new(connecttest.Monitor)
 	task := &connect.SourceTask{Task: connect.Task{Logger: slog.New(slog.DiscardHandler), Monitor: monitor}}
-	s := must.Get(NewSnapshots(newConfig(t).SnapshotOptions(time.Hour), task, offsets, db))
+	s := must.Get(NewSnapshots(newConfig(t).SnapshotOptions(time.Hour), task, offsets, db))(t)
 	s.Observe(incremental.Survey{Selection: "a", Tables: []incremental.Fact{
 		{Name: "public.a", Identity: "1"}, {Name: "public.b", Identity: "2"}, {Name: "public.c(", Identity: "3"},
 	}})

@@ -49,7 +49,7 @@ func (s openSearch) check(t *testing.T, index string, want map[string]string) {
 	}
 	got := map[string]string{}
 	for _, hit := range response.Hits.Hits {
-		got[hit.ID] = connecttest.Text(must.Get(converters.ParseJSON(hit.Source)))
+		got[hit.ID] = connecttest.Text(must.Get(converters.ParseJSON(hit.Source))(t))
 	}
 	if diff := cmp.Diff(want, got); diff != "" || len(response.Hits.Hits) != len(want) {
 		t.Errorf("%s has %d documents, want %d (-want +got):\n%s", index, len(response.Hits.Hits), len(want), diff)
@@ -57,17 +57,17 @@ func (s openSearch) check(t *testing.T, index string, want map[string]string) {
 }
 
 // events returns records without keys, and their documents. extra is added to the start of each document.
-func events(topic string, count int, extra string) (records []connect.Record, want map[string]string) {
+func events(t testing.TB, topic string, count int, extra string) (records []connect.Record, want map[string]string) {
 	want = map[string]string{}
 	for n := range count {
-		records = append(records, record(topic, nil, fmt.Sprintf(`{"n":%d}`, n)))
+		records = append(records, record(t, topic, nil, fmt.Sprintf(`{"n":%d}`, n)))
 		want[fmt.Sprintf("%s+0+%d", topic, n)] = fmt.Sprintf(`{%s"n":%d}`, extra, n)
 	}
 	return records, want
 }
 
 // changes returns updates and tombstones for a few keys, and the final documents.
-func changes(topic string) (records []connect.Record, want map[string]string) {
+func changes(t testing.TB, topic string) (records []connect.Record, want map[string]string) {
 	want = map[string]string{}
 	for n := range 300 {
 		key, value := fmt.Sprint("k", n%17), fmt.Sprintf(`{"n":%d}`, n)
@@ -76,7 +76,7 @@ func changes(topic string) (records []connect.Record, want map[string]string) {
 			value = "null"
 			delete(want, key)
 		}
-		records = append(records, record(topic, key, value))
+		records = append(records, record(t, topic, key, value))
 	}
 	return records, want
 }
@@ -86,14 +86,14 @@ func TestOpenSearch(t *testing.T) {
 	s.proxy = dataserver.StartProxy(t, s.Addr)
 
 	t.Run("events with crashes", func(t *testing.T) {
-		records, want := events("events", 500, "")
+		records, want := events(t, "events", 500, "")
 		s.start(t, confluent, settings{"key.ignore": "true", "connection.compression": "true"}).
 			WriteWithCrashes(records...)
 		s.check(t, "events", want)
 	})
 	for _, method := range []string{"insert", "upsert"} {
 		t.Run(method+" and delete with crashes", func(t *testing.T) {
-			records, want := changes(method)
+			records, want := changes(t, method)
 			config := settings{"index.write.method": method, "behavior.on.null.values": "delete"}
 			s.start(t, aiven, config).WriteWithCrashes(records...)
 			s.check(t, method, want)
@@ -101,12 +101,12 @@ func TestOpenSearch(t *testing.T) {
 	}
 	t.Run("tombstone before the index exists", func(t *testing.T) {
 		run := s.start(t, aiven, settings{"index.write.method": "upsert", "behavior.on.null.values": "delete"})
-		run.Write(record("late", "a", "null"))
-		run.Write(record("late", "b", `{"n":1}`))
+		run.Write(record(t, "late", "a", "null"))
+		run.Write(record(t, "late", "b", `{"n":1}`))
 		s.check(t, "late", map[string]string{"b": `{"n":1}`})
 	})
 	t.Run("data streams with crashes", func(t *testing.T) {
-		records, want := events("stream", 100, `"@timestamp":1767223800000,`)
+		records, want := events(t, "stream", 100, `"@timestamp":1767223800000,`)
 		s.start(t, aiven, settings{"key.ignore": "true", "data.stream.enabled": "true"}).WriteWithCrashes(records...)
 		s.check(t, "stream", want)
 		s.Do(t, http.MethodPut, "/_index_template/logs", `{"index_patterns":["logs-*-*"],"data_stream":{}}`)
@@ -118,7 +118,8 @@ func TestOpenSearch(t *testing.T) {
 	t.Run("malformed document", func(t *testing.T) {
 		run := s.start(t, confluent, nil)
 		run.IsTolerant = true
-		run.Write(record("bad", "a", `{"n":1}`), record("bad", "b", `{"n":"x"}`), record("bad", "c", `{"n":3}`))
+		run.Write(record(t, "bad", "a", `{"n":1}`), record(t, "bad", "b", `{"n":"x"}`),
+			record(t, "bad", "c", `{"n":3}`))
 		s.check(t, "bad", map[string]string{"a": `{"n":1}`, "c": `{"n":3}`})
 		if len(run.Rejected) != 1 {
 			t.Errorf("%d records were rejected, want 1", len(run.Rejected))
@@ -147,12 +148,12 @@ func (s openSearch) testMapping(t *testing.T) {
 }
 
 func (s openSearch) testFaults(t *testing.T) {
-	records, want := changes("faults")
+	records, want := changes(t, "faults")
 	run := s.start(t, aiven, settings{"behavior.on.null.values": "delete"})
 	run.Append(records...)
 	s.proxy.SetDelay(5 * time.Millisecond)
 	for range 5 {
-		must.Get(run.Deliver(30))
+		must.Get(run.Deliver(30))(t)
 		s.proxy.Cut()
 		s.proxy.LoseNextResponse()
 	}

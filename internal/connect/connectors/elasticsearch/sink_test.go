@@ -31,10 +31,10 @@ const (
 
 type settings = map[string]string
 
-func record(topic string, key any, value string) connect.Record {
+func record(t testing.TB, topic string, key any, value string) connect.Record {
 	return connect.Record{
 		Topic: topic, Key: connect.Data{Value: key}, Timestamp: time.UnixMilli(1767223800000),
-		Value: connect.Data{Value: must.Get(converters.ParseJSON([]byte(value)))},
+		Value: connect.Data{Value: must.Get(converters.ParseJSON([]byte(value)))(t)},
 	}
 }
 
@@ -61,6 +61,7 @@ func typedRecord(topic string) connect.Record {
 
 // scriptedServer responds to bulk requests as a test prescribes.
 type scriptedServer struct {
+	t  testing.TB
 	mu sync.Mutex
 	// script has one element for each request: the status of the response, or the statuses of its items. After the
 	// script, all items succeed.
@@ -69,7 +70,7 @@ type scriptedServer struct {
 }
 
 func (s *scriptedServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	body := string(must.Get(io.ReadAll(r.Body)))
+	body := string(must.Get(io.ReadAll(r.Body))(s.t))
 	if r.URL.Path != "/_bulk" {
 		fmt.Fprint(w, "{}")
 		return
@@ -104,7 +105,7 @@ func (s *scriptedServer) received() []string {
 }
 
 func startScripted(t *testing.T, vendor int, extra settings, script ...any) (*connecttest.SinkRun, *scriptedServer) {
-	s := &scriptedServer{script: script}
+	s := &scriptedServer{t: t, script: script}
 	server := httptest.NewServer(s)
 	t.Cleanup(server.Close)
 	config := settings{"connection.url": server.URL}
@@ -113,7 +114,7 @@ func startScripted(t *testing.T, vendor int, extra settings, script ...any) (*co
 }
 
 func TestOperations(t *testing.T) {
-	plain, versioned := record("_T", int32(5), `{"a":1,"@timestamp":2}`), record("t", "k", `{}`)
+	plain, versioned := record(t, "_T", int32(5), `{"a":1,"@timestamp":2}`), record(t, "t", "k", `{}`)
 	versioned.Headers = []connect.Header{{Key: "v", Data: connect.String("42")}}
 	const source = "\n" + `{"a":1,"@timestamp":2}`
 	for name, test := range map[string]struct {
@@ -156,7 +157,7 @@ func TestOperations(t *testing.T) {
 		"delete": {
 			aiven,
 			settings{"behavior.on.null.values": "delete", "routing.type": "key"},
-			record("t", "k", "null"),
+			record(t, "t", "k", "null"),
 			`{"delete":{"_index":"t","_id":"k","routing":"k","version_type":"external","version":0}}`,
 		},
 		"data stream with a field": {
@@ -204,10 +205,10 @@ func TestOnlyFailedItemsAndTheirSuccessorsAreRepeated(t *testing.T) {
 	)
 	run.IsTolerant = true
 	run.Write(
-		record("t", "a", `{"n":0}`),
-		record("t", "b", `{"n":1}`),
-		record("t", "a", `{"n":2}`),
-		record("t", "c", `{"n":3}`),
+		record(t, "t", "a", `{"n":0}`),
+		record(t, "t", "b", `{"n":1}`),
+		record(t, "t", "a", `{"n":2}`),
+		record(t, "t", "c", `{"n":3}`),
 	)
 	var got []string
 	for _, bulk := range server.received() {
@@ -229,7 +230,7 @@ func TestOnlyFailedItemsAndTheirSuccessorsAreRepeated(t *testing.T) {
 func TestRequestsThatAreTooLargeAreSplit(t *testing.T) {
 	run, server := startScripted(t, confluent, nil, 413, 413)
 	run.IsTolerant = true
-	run.Write(record("t", "a", "{}"), record("t", "b", "{}"))
+	run.Write(record(t, "t", "a", "{}"), record(t, "t", "b", "{}"))
 	if len(server.received()) != 3 || len(run.Rejected) != 1 {
 		t.Errorf("%d records were rejected after the requests %q", len(run.Rejected), server.received())
 	}
@@ -239,9 +240,9 @@ func TestConflictsFailOnlyIfTheyCannotBeRepetitions(t *testing.T) {
 	conflict := []int{409}
 	run, _ := startScripted(t, aiven, nil, conflict, []int{200}, 502, conflict, conflict)
 	for range 3 {
-		run.Write(record("t", "a", "{}"))
+		run.Write(record(t, "t", "a", "{}"))
 	}
-	run.Append(record("t", "a", "{}"))
+	run.Append(record(t, "t", "a", "{}"))
 	if _, err := run.Deliver(1); err == nil {
 		t.Error("a conflict did not fail the task")
 	}
@@ -249,8 +250,8 @@ func TestConflictsFailOnlyIfTheyCannotBeRepetitions(t *testing.T) {
 
 func TestConflictsAfterAStoredRecordCountAsOutdated(t *testing.T) {
 	run, _ := startScripted(t, aiven, nil, []int{409, 200}, []int{409})
-	run.Write(record("t", "a", "{}"), record("t", "b", "{}"))
-	run.Write(record("t", "a", "{}"))
+	run.Write(record(t, "t", "a", "{}"), record(t, "t", "b", "{}"))
+	run.Write(record(t, "t", "a", "{}"))
 	got := map[int64]connect.SkipReason{}
 	for position, reason := range run.Skipped {
 		got[position.Offset] = reason
@@ -274,7 +275,7 @@ func TestSinkIsKeyedByOffsetIfIDsOrVersionsUseIt(t *testing.T) {
 	} {
 		test.extra["connection.url"] = "http://localhost:9200"
 		plugin := Plugins()[confluent]
-		s := must.Get(plugin.NewSink(connecttest.Config(t, plugin, test.extra)))
+		s := must.Get(plugin.NewSink(connecttest.Config(t, plugin, test.extra)))(t)
 		if got := s.(connect.OffsetKeyedSink).IsKeyedByOffset(); got != test.want {
 			t.Errorf("%v: got %t", test.extra, got)
 		}
@@ -282,18 +283,18 @@ func TestSinkIsKeyedByOffsetIfIDsOrVersionsUseIt(t *testing.T) {
 }
 
 func TestFailurePolicies(t *testing.T) {
-	valid := record("t", "k", "{}")
+	valid := record(t, "t", "k", "{}")
 	for name, test := range map[string]struct {
 		settings settings
 		record   connect.Record
 		status   int
 		want     string
 	}{
-		"missing key":       {nil, record("t", nil, "{}"), 200, "key.ignore=true"},
-		"long key":          {nil, record("t", strings.Repeat("k", 513), "{}"), 200, "513 bytes"},
-		"dropped":           {settings{"drop.invalid.message": "true"}, record("t", nil, "{}"), 200, "<nil>"},
-		"tombstone":         {nil, record("t", "k", "null"), 200, "tombstone"},
-		"text":              {nil, record("t", "k", `"text"`), 200, "HoistField"},
+		"missing key":       {nil, record(t, "t", nil, "{}"), 200, "key.ignore=true"},
+		"long key":          {nil, record(t, "t", strings.Repeat("k", 513), "{}"), 200, "513 bytes"},
+		"dropped":           {settings{"drop.invalid.message": "true"}, record(t, "t", nil, "{}"), 200, "<nil>"},
+		"tombstone":         {nil, record(t, "t", "k", "null"), 200, "tombstone"},
+		"text":              {nil, record(t, "t", "k", `"text"`), 200, "HoistField"},
 		"malformed":         {nil, valid, 400, "mapper_parsing_exception"},
 		"ignored malformed": {settings{"behavior.on.malformed.documents": "ignore"}, valid, 400, "<nil>"},
 		"blocked index":     {settings{"behavior.on.malformed.documents": "ignore"}, valid, 403, "scripted"},
@@ -320,7 +321,7 @@ func TestCheckUsesTLSAndCredentialsOnEachNode(t *testing.T) {
 		err := must.Get(plugin.NewSink(connecttest.Config(t, plugin, settings{
 			"connection.url": "http://127.0.0.1:1," + server.URL, "connection.username": "u",
 			"connection.password": test.password, "connection.trust.all.certificates": test.isTrusted,
-		}))).(connect.Checker).Check(t.Context())
+		})))(t).(connect.Checker).Check(t.Context())
 		if mistake, ok := errors.AsType[*connect.SettingError](
 			err,
 		); ok != (test.want != "") ||

@@ -159,7 +159,7 @@ func (m *model) fetch(limit int) {
 		}
 		m.copies[value] = downstream
 		s := offsetSync{downstream: downstream}
-		must.Get(fmt.Sscanf(value, "%d:%d", &s.Source.Epoch, &s.upstream))
+		must.Get(fmt.Sscanf(value, "%d:%d", &s.Source.Epoch, &s.upstream))(m.t)
 		s.Source.End = s.upstream + 1
 		m.syncs = m.syncs.add(s)
 	}
@@ -190,7 +190,7 @@ func (m *model) catchUp() {
 
 // idleConsumer returns a client that never connects.
 func idleConsumer(t *testing.T) *kgo.Client {
-	consumer := must.Get(kgo.NewClient())
+	consumer := must.Get(kgo.NewClient())(t)
 	t.Cleanup(consumer.Close)
 	return consumer
 }

@@ -118,7 +118,7 @@ func TestInferredSchemaLosesNoValue(t *testing.T) {
 func TestInferredDecimalKeepsItsScale(t *testing.T) {
 	document := raw(t, `{a: NumberDecimal("-1.50")}`)
 	schema := newInferrer(new(connecttest.Monitor)).schemaOf(document)
-	value := must.Get(legacyJSON.convert(schema, documentValue(document))).(*connect.Struct)
+	value := must.Get(legacyJSON.convert(schema, documentValue(document)))(t).(*connect.Struct)
 	wantEqual(t, "-150", connect.UnscaledDecimal(value.Get("a").([]byte)).String())
 	wantEqual(t, 2, schema.Fields[0].Schema.Scale())
 }

@@ -51,7 +51,7 @@ func translateRecord(t *testing.T, settings, key, value string) (target, operati
 	if value != "" {
 		record.Value = connect.String(value)
 	}
-	to, model, err := must.Get(s.(*sink).writerFor("t")).translate(&record)
+	to, model, err := must.Get(s.(*sink).writerFor("t"))(t).translate(&record)
 	if err != nil {
 		return "", "error: " + err.Error()
 	}
@@ -279,7 +279,7 @@ func TestStructKeepsItsTypesInBSON(t *testing.T) {
 	must.OK(t, err)
 	want := raw(t, `{at: {"$date": 1500}, dates: [ISODate("1970-01-02")], prices: {a: NumberDecimal("-1.50")},
 		count: NumberLong(7), limit: null}`)
-	wantEqual(t, want.String(), must.Get(encode(document)).String())
+	wantEqual(t, want.String(), must.Get(encode(document))(t).String())
 }
 
 func TestValuesThatMongoDBCannotStoreAreRejected(t *testing.T) {

@@ -37,7 +37,7 @@ type scriptedBroker struct {
 
 // start listens, and returns a configuration for the broker with QoS 1 and further settings of the form key=value.
 func (b *scriptedBroker) start(t *testing.T, settings ...string) map[string]string {
-	listener := must.Get(net.Listen("tcp", "127.0.0.1:0"))
+	listener := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
 	b.sessions = make(chan *session, 10)
 	go func() {
 		defer close(b.sessions)
@@ -89,7 +89,7 @@ func TestSourceAcknowledgesOnlyWhatKafkaHas(t *testing.T) {
 	run.Next(1)
 	s.expect("40 0001")
 	s.send(publishPacket(version311, 1, 2, "s/1", "lost"))
-	must.Get(run.Poll())
+	must.Get(run.Poll())(t)
 	run.Restart()
 	if got := s.receive(); strings.HasPrefix(got, "40") {
 		t.Errorf("the source has sent the acknowledgement %s for a lost message", got)
@@ -200,7 +200,7 @@ func TestRefusedConnectionNamesItsSetting(t *testing.T) {
 	} {
 		config := (&scriptedBroker{returnCode: code}).start(t)
 		config["mqtt.server.uri"] += "?token=hunter2"
-		sink := must.Get(sinkPlugin().NewSink(connecttest.Config(t, sinkPlugin(), config)))
+		sink := must.Get(sinkPlugin().NewSink(connecttest.Config(t, sinkPlugin(), config)))(t)
 		err := sink.(connect.Checker).Check(t.Context())
 		if mistake, ok := errors.AsType[*connect.SettingError](err); !ok || mistake.Name != want ||
 			strings.Contains(err.Error(), "hunter2") {

@@ -297,7 +297,7 @@ func TestRefusedPackets(t *testing.T) {
 func TestEarlierMessagesAreAcknowledgedBeforeRefusal(t *testing.T) {
 	plugin := endpointPlugin()
 	plugin.NewSource = func(config *connect.Config) (connect.Source, error) {
-		source := must.Get(newEndpoint(config))
+		source := must.Get(newEndpoint(config))(t)
 		source.(*endpoint).closeTimeout = must.Timeout // The commit can take long on a busy machine.
 		return source, nil
 	}

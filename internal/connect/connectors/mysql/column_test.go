@@ -106,7 +106,7 @@ func TestTimeOutsideItsTypeIsReported(t *testing.T) {
 	for mode, wraps := range map[string]bool{"connect": true, "isostring": true, "microseconds": false} {
 		values := minimalSettings()
 		values["time.precision.mode"] = mode
-		created := must.Get(Plugins()[0].NewSource(connecttest.Config(t, Plugins()[0], values)))
+		created := must.Get(Plugins()[0].NewSource(connecttest.Config(t, Plugins()[0], values)))(t)
 		timeType := created.(*source).config.typeOf(&ddl.Column{TypeName: "TIME"})
 		_, shortErr := timeType.fromText("23:59:59")
 		if _, err := timeType.fromText("838:59:59"); (err != nil) != wraps || shortErr != nil {

@@ -45,7 +45,7 @@ func TestHistoryThatHasLostAStatementIsRejected(t *testing.T) {
 		must.OK(t, writer.record(changes, offset{File: "b.000001", Position: position + 1}))
 	}
 	complete, stored := history.records, offset{File: "b.000001", Position: 9, History: writer.lastRecorded}
-	must.Get(newSession(stored).restoreCatalog())
+	must.Get(newSession(stored).restoreCatalog())(t)
 	for lost := range complete {
 		history.records = slices.Delete(slices.Clone(complete), lost, lost+1)
 		want := fmt.Sprint("has lost the statement at b.000001:", lost+1)
@@ -66,7 +66,7 @@ func TestHistoryThatHasLostAStatementIsRejected(t *testing.T) {
 	history.records = nil
 	recovering, position := newSession(stored), stored
 	position.Snapshot = initialSnapshot
-	must.Get(recovering.restoreCatalog())
+	must.Get(recovering.restoreCatalog())(t)
 	must.OK(t, recovering.record(changes, position))
-	must.Get(newSession(stored).restoreCatalog())
+	must.Get(newSession(stored).restoreCatalog())(t)
 }

@@ -103,7 +103,7 @@ func (f *fixture) addTables(settings ...string) *connecttest.SourceRun {
 }
 
 func (f *fixture) check(settings ...string) error {
-	s := must.Get(Plugins()[0].NewSource(connecttest.Config(f, Plugins()[0], f.with(settings...))))
+	s := must.Get(Plugins()[0].NewSource(connecttest.Config(f, Plugins()[0], f.with(settings...))))(f)
 	return s.(connect.Checker).Check(f.Context())
 }
 
@@ -321,15 +321,15 @@ func testDroppedPartition(f *fixture) {
 
 // prepareXA prepares a transaction that changes all rows of t, and returns a function that ends it.
 func (f *fixture) prepareXA(sessionSettings ...string) (end func(verb string)) {
-	conn := must.Get(f.server.DB.Conn(f.Context()))
+	conn := must.Get(f.server.DB.Conn(f.Context()))(f)
 	for _, setting := range sessionSettings {
-		must.Get(conn.ExecContext(f.Context(), "SET "+setting))
+		must.Get(conn.ExecContext(f.Context(), "SET "+setting))(f)
 	}
 	id := "'" + f.database + "', X'00ff', 7"
 	must.Get(conn.ExecContext(f.Context(), fmt.Sprintf(
-		"USE %s; XA START %s; UPDATE t SET v = v + 1; XA END %[2]s; XA PREPARE %[2]s", f.database, id)))
+		"USE %s; XA START %s; UPDATE t SET v = v + 1; XA END %[2]s; XA PREPARE %[2]s", f.database, id)))(f)
 	return func(verb string) {
-		must.Get(conn.ExecContext(f.Context(), "XA "+verb+" "+id))
+		must.Get(conn.ExecContext(f.Context(), "XA "+verb+" "+id))(f)
 		must.OK(f, conn.Close())
 	}
 }

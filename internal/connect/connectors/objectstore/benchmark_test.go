@@ -67,12 +67,12 @@ func BenchmarkSink(b *testing.B) {
 	const recordsPerObject, recordsPerWrite = 100_000, 500
 	rows := orders(recordsPerObject)
 	var options avrodata.Options
-	avroSchema := must.Get(options.Schema(rows[0].Schema))
+	avroSchema := must.Get(options.Schema(rows[0].Schema))(b)
 	encodeAvro, decoded := must.Get(
 		options.NewEncoder(rows[0].Schema, avroSchema),
-	), must.Get(
+	)(b), must.Get(
 		options.ConnectSchema(avroSchema.AvroType()),
-	)
+	)(b)
 	decodeAvro := func(_ string, value []byte) (connect.Data, error) {
 		row, err := avrodata.Options{}.Decode(decoded, avroSchema.AvroType(), value)
 		return connect.Data{Schema: decoded, Value: row}, err
@@ -80,8 +80,8 @@ func BenchmarkSink(b *testing.B) {
 	json := converters.NewJSON(converters.JSONFormat{}, false)
 	var asAvro, asJSON [][]byte
 	for _, row := range rows {
-		asAvro = append(asAvro, must.Get(encodeAvro(nil, row.Value)))
-		asJSON = append(asJSON, must.Get(json.Encode(b.Context(), "t", row)))
+		asAvro = append(asAvro, must.Get(encodeAvro(nil, row.Value))(b))
+		asJSON = append(asJSON, must.Get(json.Encode(b.Context(), "t", row))(b))
 	}
 	for _, test := range []struct {
 		name, class string
@@ -100,21 +100,21 @@ func BenchmarkSink(b *testing.B) {
 				confluent,
 				map[string]string{"format.class": test.class, "flush.size": fmt.Sprint(recordsPerObject)},
 			)
-			s := must.Get(f.plugin.NewSink(connecttest.Config(b, f.plugin, f.config))).(*sink)
+			s := must.Get(f.plugin.NewSink(connecttest.Config(b, f.plugin, f.config)))(b).(*sink)
 			s.task, s.bucket.store = &connect.SinkTask{
 				Task: connect.Task{Monitor: new(connecttest.Monitor)}, TopicID: func(string) string { return "" },
 			}, discardingStore{
 				f.store,
 			}
 			next := connect.Position{TopicPartition: connect.TopicPartition{Topic: "t"}}
-			must.Get(s.Assign(b.Context(), []connect.TopicPartition{next.TopicPartition}))
+			must.Get(s.Assign(b.Context(), []connect.TopicPartition{next.TopicPartition}))(b)
 			for b.Loop() {
 				size := 0
 				for batch := range slices.Chunk(test.values, recordsPerWrite) {
 					records := make([]connect.SinkRecord, len(batch))
 					for i, value := range batch {
 						records[i].Topic = "t"
-						records[i].Value = must.Get(test.decode("t", value))
+						records[i].Value = must.Get(test.decode("t", value))(b)
 						records[i].Origin = next
 						next.Offset++
 						size += len(value)

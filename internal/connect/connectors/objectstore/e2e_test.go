@@ -33,12 +33,13 @@ func TestMinIO(t *testing.T) {
 	}
 	server.Setenv(t)
 	store := func(dir string) objstore.Store {
-		return must.Get(storeOpener(nil)(must.Get(objstore.ParseURL(server.URL(dir)))))
+		return must.Get(storeOpener(nil)(must.Get(objstore.ParseURL(server.URL(dir)))(t)))(t)
 	}
 	objects := func(t *testing.T, dir string) map[string]string {
 		s, contents := store(dir), map[string]string{}
 		for object, err := range s.List(t.Context(), "t/") {
-			contents[must.Get(object, err).Key] = string(must.Get(objstore.ReadAll(t.Context(), s, object.Key, 1<<30)))
+			key := must.Get(object, err)(t).Key
+			contents[key] = string(must.Get(objstore.ReadAll(t.Context(), s, object.Key, 1<<30))(t))
 		}
 		return contents
 	}
@@ -58,7 +59,7 @@ func TestMinIO(t *testing.T) {
 		defer proxy.SetDelay(0)
 		run, records := connecttest.StartSink(t, plugin, configure("cuts", nil)), numbered(400, 1)
 		run.Append(records...)
-		for must.Get(run.Deliver(100)) > 0 {
+		for must.Get(run.Deliver(100))(t) > 0 {
 			proxy.Cut()
 			proxy.LoseNextResponse()
 		}
@@ -85,7 +86,7 @@ func TestMinIO(t *testing.T) {
 			"topics.dir": "<nil>", "s3.bucket.name": "NoSuchBucket", secretKeySetting: "SignatureDoesNotMatch",
 		} {
 			config := connecttest.Config(t, plugin, configure("check", map[string]string{setting: "wrong"}))
-			if err := must.Get(plugin.NewSink(config)).(connect.Checker).Check(
+			if err := must.Get(plugin.NewSink(config))(t).(connect.Checker).Check(
 				t.Context(),
 			); !strings.Contains(
 				fmt.Sprint(err),

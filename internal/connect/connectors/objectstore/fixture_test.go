@@ -115,7 +115,7 @@ func checkEachOnce(t testing.TB, objects map[string]string, records []connect.Re
 	counts := map[string]int{}
 	for _, content := range objects {
 		for line := range strings.Lines(content) {
-			counts[connecttest.Text(must.Get(converters.ParseJSON([]byte(line))))]++
+			counts[connecttest.Text(must.Get(converters.ParseJSON([]byte(line)))(t))]++
 		}
 	}
 	for _, r := range records {
@@ -139,9 +139,9 @@ func (s overwritingStore) Create(ctx context.Context, key string, r io.Reader, _
 }
 
 // jsonRecords returns one record of the topic t for each JSON text.
-func jsonRecords(texts ...string) (records []connect.Record) {
+func jsonRecords(t testing.TB, texts ...string) (records []connect.Record) {
 	for _, text := range texts {
-		value := connect.Data{Value: must.Get(converters.ParseJSON([]byte(text)))}
+		value := connect.Data{Value: must.Get(converters.ParseJSON([]byte(text)))(t)}
 		records = append(records, connect.Record{Topic: "t", Value: value})
 	}
 	return records

@@ -88,12 +88,12 @@ func onlyObject(t *testing.T, vendor int, settings map[string]string, records []
 	return keys[0], []byte(f.objects()[keys[0]])
 }
 
-func parquetRows(content []byte) (rows []string) {
+func parquetRows(t testing.TB, content []byte) (rows []string) {
 	reader := parquet.NewGenericReader[any](bytes.NewReader(content))
 	values := make([]any, reader.NumRows())
 	_, _ = reader.Read(values) // The callers compare the rows.
 	for _, value := range values {
-		rows = append(rows, string(must.Get(json.Marshal(value))))
+		rows = append(rows, string(must.Get(json.Marshal(value))(t)))
 	}
 	return rows
 }
@@ -112,7 +112,7 @@ func TestParquet(t *testing.T) {
 	} {
 		settings := map[string]string{"format.class": parquetClass, "parquet.codec": codec}
 		key, content := onlyObject(t, confluent, settings, richRecords())
-		if got := parquetRows(content); !strings.HasSuffix(key, extension) || !slices.Equal(got, want) {
+		if got := parquetRows(t, content); !strings.HasSuffix(key, extension) || !slices.Equal(got, want) {
 			t.Errorf("%s has the rows %q", key, got)
 		}
 	}
@@ -134,7 +134,7 @@ func TestAivenEnvelopeInParquet(t *testing.T) {
 		Offset  int64             `parquet:"offset"`
 		Headers map[string]string `parquet:"headers"`
 	}
-	got := must.Get(parquet.Read[row](bytes.NewReader(content), int64(len(content))))
+	got := must.Get(parquet.Read[row](bytes.NewReader(content), int64(len(content))))(t)
 	if want := []row{{Value: "a", Headers: map[string]string{"h": "1"}}}; !reflect.DeepEqual(got, want) {
 		t.Errorf("the rows are %+v, want %+v", got, want)
 	}
@@ -170,7 +170,7 @@ func TestAvro(t *testing.T) {
 			map[string]string{"format.class": avroClass, "avro.codec": codec},
 			richRecords(),
 		)
-		reader := must.Get(ocf.NewReader(bytes.NewReader(content)))
+		reader := must.Get(ocf.NewReader(bytes.NewReader(content)))(t)
 		var first, second map[string]any
 		if err := errors.Join(reader.Decode(&first), reader.Decode(&second), reader.Close()); err != nil {
 			t.Fatal(err)
@@ -186,14 +186,14 @@ func TestCompressionOfLargeObjects(t *testing.T) {
 	line := strings.Repeat("0123456789", 10_000)
 	records := slices.Repeat([]connect.Record{{Topic: "t", Value: connect.String(line)}}, smallObject/len(line)+1)
 	for codec, decompress := range map[string]func([]byte) ([]byte, error){
-		"gzip":   func(b []byte) ([]byte, error) { return io.ReadAll(must.Get(gzip.NewReader(bytes.NewReader(b)))) },
+		"gzip":   func(b []byte) ([]byte, error) { return io.ReadAll(must.Get(gzip.NewReader(bytes.NewReader(b)))(t)) },
 		"zstd":   func(b []byte) ([]byte, error) { return zstd.DecodeTo(nil, b) },
 		"snappy": xerial.Decode,
 	} {
 		settings := map[string]string{"file.compression.type": codec, "format.output.fields.value.encoding": "none"}
 		key, content := onlyObject(t, aiven, settings, records)
 		want := strings.Repeat("\n"+line, len(records))[1:]
-		if got := must.Get(decompress(content)); string(got) != want || key != "t-0-0"+compressionExtension(codec) {
+		if got := must.Get(decompress(content))(t); string(got) != want || key != "t-0-0"+compressionExtension(codec) {
 			t.Errorf("%s has %d bytes, want %d", key, len(got), len(want))
 		}
 	}

@@ -26,7 +26,7 @@ func TestObjectNamesAndContents(t *testing.T) {
 		records  []connect.Record
 		want     table
 	}{
-		"flush size": {confluent, table{"flush.size": "2"}, jsonRecords(`{"a":1}`, `"b"`, `3`), table{
+		"flush size": {confluent, table{"flush.size": "2"}, jsonRecords(t, `{"a":1}`, `"b"`, `3`), table{
 			"topics/t/partition=0/t+0+0000000000.json": "{\"a\":1}\n\"b\"\n",
 			"topics/t/partition=0/t+0+0000000002.json": "3\n",
 		}},
@@ -37,7 +37,7 @@ func TestObjectNamesAndContents(t *testing.T) {
 		"fields": {
 			confluent,
 			table{"partitioner.class": fieldPartitioner, "partition.field.name": "a.b,c"},
-			jsonRecords(`{"a":{"b":7},"c":true}`),
+			jsonRecords(t, `{"a":{"b":7},"c":true}`),
 			table{"topics/t/a.b=7/c=true/t+0+0000000000.json": "{\"a\":{\"b\":7},\"c\":true}\n"},
 		},
 		"daily by clock": {confluent, table{"partitioner.class": dailyPartitioner}, texts, table{
@@ -52,7 +52,7 @@ func TestObjectNamesAndContents(t *testing.T) {
 		"interval by field": {confluent, table{
 			"partitioner.class": timePartitioner, "timestamp.extractor": "RecordField", "timestamp.field": "t",
 			"path.format": "'m'=mm/", "partition.duration.ms": "600000", "rotate.interval.ms": "1000",
-		}, jsonRecords(`{"t":0}`, `{"t":"999"}`, `{"t":1000}`, `{"t":"2020-12-01T00:15:00.5+01:00"}`), table{
+		}, jsonRecords(t, `{"t":0}`, `{"t":"999"}`, `{"t":1000}`, `{"t":"2020-12-01T00:15:00.5+01:00"}`), table{
 			"topics/t/m=00/t+0+0000000000.json": "{\"t\":0}\n{\"t\":\"999\"}\n",
 			"topics/t/m=00/t+0+0000000002.json": "{\"t\":1000}\n",
 			"topics/t/m=10/t+0+0000000003.json": "{\"t\":\"2020-12-01T00:15:00.5+01:00\"}\n",
@@ -67,7 +67,7 @@ func TestObjectNamesAndContents(t *testing.T) {
 			"topics/t/tombstone/t+0+0000000001.keys.json":      "\"gone\"\n",
 			"topics/t/tombstone/t+0+0000000001.headers.json":   `{"headers":[{"key":"h","value":"x"}]}` + "\n",
 		}},
-		"ignored tombstones": {confluent, table{"behavior.on.null.values": "ignore"}, jsonRecords("null", "1"), table{
+		"ignored nulls": {confluent, table{"behavior.on.null.values": "ignore"}, jsonRecords(t, "null", "1"), table{
 			"topics/t/partition=0/t+0+0000000001.json": "1\n",
 		}},
 		"CSV": {aiven, table{"format.output.fields": "key,value,offset,timestamp,headers"}, texts, table{
@@ -106,7 +106,7 @@ func TestObjectNamesAndContents(t *testing.T) {
 func TestScheduleIsAlignedToMidnight(t *testing.T) {
 	f := newFixture(t, confluent, map[string]string{"rotate.schedule.interval.ms": "3600000"})
 	run := f.start()
-	f.deliver(run, jsonRecords("1")...)
+	f.deliver(run, jsonRecords(t, "1")...)
 	f.now = f.now.Add(30*time.Minute - 1)
 	if run.Commit() {
 		t.Error("the record was uploaded before 10:00")

@@ -129,14 +129,14 @@ func TestObjectOfAnotherWriterIsReplaced(t *testing.T) {
 		f := newFixture(t, confluent, map[string]string{"flush.size": "2", exactlyOnceSetting: isExactlyOnce})
 		const key = "topics/t/partition=0/t+0+0000000000.json"
 		f.store.Put(key, []byte("1\n"))
-		f.start().Write(jsonRecords("1", "2")...)
+		f.start().Write(jsonRecords(t, "1", "2")...)
 		f.checkObjects(map[string]string{key: "1\n2\n"})
 	}
 }
 
 func TestOnlyTheLatestPlanIsKeptUntilOffsetsAreEdited(t *testing.T) {
 	f := newFixture(t, confluent, map[string]string{"flush.size": "1"})
-	f.start().Write(jsonRecords("1", "2", "3")...)
+	f.start().Write(jsonRecords(t, "1", "2", "3")...)
 	if keys := f.store.Keys(); len(keys) != 4 || keys[0] != "topics/_moldau/test/t-0/0000000000000000003.plan" {
 		t.Fatalf("the store has %q", keys)
 	}
@@ -144,7 +144,7 @@ func TestOnlyTheLatestPlanIsKeptUntilOffsetsAreEdited(t *testing.T) {
 	if err := f.sink.EditOffsets(t.Context(), "test", edited); err != nil {
 		t.Fatal(err)
 	}
-	again := jsonRecords("4", "5", "6")
+	again := jsonRecords(t, "4", "5", "6")
 	f.start().Write(again...)
 	checkEachOnce(t, f.objects(), again)
 }
@@ -168,7 +168,7 @@ func TestBuffersAreBounded(t *testing.T) {
 			f.limits = test.limits
 			run, records := f.start(), numbered(3000, 20)
 			run.Append(records...)
-			for must.Get(run.Deliver(50)) > 0 {
+			for must.Get(run.Deliver(50))(t) > 0 {
 				const slack = 1 << 10
 				if u, l := f.sink.usage(), f.limits; u.memory > l.memory+slack || u.index > l.index+slack ||
 					u.disk > l.disk {
@@ -193,7 +193,7 @@ func TestRecordsCannotChooseArbitraryKeys(t *testing.T) {
 	run.IsTolerant = true
 	f.drain(
 		run,
-		jsonRecords(`{"g":"/../../x"}`, `{"g":"/_moldau"}`, `{"g":"`+strings.Repeat("x", 300)+`"}`, `{}`, `null`,
+		jsonRecords(t, `{"g":"/../../x"}`, `{"g":"/_moldau"}`, `{"g":"`+strings.Repeat("x", 300)+`"}`, `{}`, `null`,
 			`{"g":1.5}`, `{"g":null}`)...)
 	f.checkObjects(map[string]string{"topics/t/g=null/t+0+0000000006.json": "{\"g\":null}\n"})
 	if len(run.Rejected) != 6 {
@@ -247,10 +247,10 @@ func FuzzDecodePlan(f *testing.F) {
 
 func TestPlanOfDeletedTopicSkipsNoRecords(t *testing.T) {
 	f := newFixture(t, confluent, map[string]string{"flush.size": "2"})
-	f.deliver(f.start(), jsonRecords("1", "2", "3", "4")...)
+	f.deliver(f.start(), jsonRecords(t, "1", "2", "3", "4")...)
 	run := f.start()
 	run.TopicID = "second"
-	run.Append(jsonRecords("5", "6", "7", "8")...)
+	run.Append(jsonRecords(t, "5", "6", "7", "8")...)
 	if _, err := run.Deliver(math.MaxInt); err == nil || !strings.Contains(err.Error(), "created again") {
 		t.Fatalf("got the error %v, want one about the new topic", err)
 	}
@@ -259,32 +259,33 @@ func TestPlanOfDeletedTopicSkipsNoRecords(t *testing.T) {
 	}
 	run.Restart()
 	f.deliver(run)
-	checkEachOnce(t, f.objects(), jsonRecords("5", "6", "7", "8"))
+	checkEachOnce(t, f.objects(), jsonRecords(t, "5", "6", "7", "8"))
 }
 
 func TestPlanOfLostRecordsSkipsNoRecords(t *testing.T) {
 	f := newFixture(t, confluent, map[string]string{"flush.size": "2"})
 	run := f.start()
-	f.deliver(run, jsonRecords("1", "2", "3", "4", "0")...)
+	f.deliver(run, jsonRecords(t, "1", "2", "3", "4", "0")...)
 	run.Truncate(4) // The store does not have the last record.
 	run.Restart()
-	f.deliver(run, jsonRecords("5", "6")...)
-	checkEachOnce(t, f.objects(), jsonRecords("1", "2", "3", "4", "5", "6"))
+	f.deliver(run, jsonRecords(t, "5", "6")...)
+	checkEachOnce(t, f.objects(), jsonRecords(t, "1", "2", "3", "4", "5", "6"))
 
 	run.Truncate(2)
 	run.Restart()
-	run.Append(jsonRecords("7", "8", "9", "10", "11", "12")...)
+	run.Append(jsonRecords(t, "7", "8", "9", "10", "11", "12")...)
 	if _, err := run.Deliver(math.MaxInt); err == nil || !strings.Contains(err.Error(), "has lost records") {
 		t.Fatalf("got the error %v, want one about the lost records", err)
 	}
 	must.OK(t, f.sink.EditOffsets(t.Context(), "test", nil))
 	run.Restart()
 	f.deliver(run)
-	checkEachOnce(t, f.objects(), jsonRecords("1", "2", "7", "8", "9", "10", "11", "12"))
+	checkEachOnce(t, f.objects(), jsonRecords(t, "1", "2", "7", "8", "9", "10", "11", "12"))
 }
 
 func TestPlanWithoutHistoryIsAccepted(t *testing.T) {
-	if p := must.Get(decodePlan([]byte(`{"start":5,"end":9,"names":["a"]}`))); p.History != connect.HistoryBefore(9) {
+	p := must.Get(decodePlan([]byte(`{"start":5,"end":9,"names":["a"]}`)))(t)
+	if p.History != connect.HistoryBefore(9) {
 		t.Errorf("got the history %v", p.History)
 	}
 }

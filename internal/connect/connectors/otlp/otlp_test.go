@@ -302,7 +302,7 @@ func TestRecordThatIsTooLargeForItsTopicIsRefusedToItsClient(t *testing.T) {
 		result := post(t, new(http.Client), "http://"+address+"/v1/logs", logsJSON)
 		var batch connect.Batch
 		must.Eventually(t, "the record", func() bool {
-			batch = must.Get(run.Poll())
+			batch = must.Get(run.Poll())(t)
 			return len(batch.Records) > 0
 		})
 		if batch.Refuse == nil {

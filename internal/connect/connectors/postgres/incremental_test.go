@@ -38,7 +38,7 @@ func TestIncrementalSnapshot(t *testing.T) {
 }
 
 func (f *fixture) session() *pgconn.PgConn {
-	conn := must.Get(pgconn.Connect(f.Context(), f.server.URL(f.name)))
+	conn := must.Get(pgconn.Connect(f.Context(), f.server.URL(f.name)))(f)
 	f.Cleanup(func() { closeSession(conn) })
 	return conn
 }

@@ -86,7 +86,7 @@ func monitored(t *testing.T, plugin int, registry http.Handler, values map[strin
 ) {
 	config, monitor := connecttest.Config(t, Plugins()[plugin], values), new(connecttest.Monitor)
 	config.Monitor = monitor
-	return must.Get(Plugins()[plugin].NewConverter(config, workerRegistry(registry))), monitor
+	return must.Get(Plugins()[plugin].NewConverter(config, workerRegistry(registry)))(t), monitor
 }
 
 func TestProtobufReportsChangedValues(t *testing.T) {
@@ -119,7 +119,7 @@ func TestProtobufReportsChangedValues(t *testing.T) {
 	} {
 		converter, monitor := monitored(t, protobuf, new(registrytest.Registry), c.settings)
 		s := &connect.Schema{Type: connect.TypeStruct, Fields: []connect.Field{{Name: "v", Schema: c.schema}}}
-		must.Get(converter.Encode(t.Context(), "t", connect.Data{Schema: s, Value: connect.NewStruct(s, c.value)}))
+		must.Get(converter.Encode(t.Context(), "t", connect.Data{Schema: s, Value: connect.NewStruct(s, c.value)}))(t)
 		if got := monitor.Alert("values_changed"); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("case %d: got the alert %q, want %q", i, got, c.want)
 		}
@@ -145,7 +145,7 @@ func TestReadersReportChangedValues(t *testing.T) {
 		registry := new(registrytest.Registry)
 		registry.Register("t-value", []string{"AVRO", "PROTOBUF", "JSON"}[c.plugin], c.text)
 		converter, monitor := monitored(t, c.plugin, registry, nil)
-		must.Get(converter.Decode(t.Context(), "t", append(schema.AppendID(nil, 1), c.payload...)))
+		must.Get(converter.Decode(t.Context(), "t", append(schema.AppendID(nil, 1), c.payload...)))(t)
 		if got := monitor.Alert("values_changed"); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%q: got the alert %q, want %q", c.payload, got, c.want)
 		}
@@ -350,7 +350,7 @@ func TestReaderReplacesNullOnlyOnRequest(t *testing.T) {
 	for _, plugin := range []int{avro, jsonSchema} {
 		use := workerRegistry(new(registrytest.Registry))
 		keeper := mustConfigure(t, plugin, use)
-		b := must.Get(keeper.Encode(t.Context(), "t", data))
+		b := must.Get(keeper.Encode(t.Context(), "t", data))(t)
 		checkDecode(t, keeper, b, `{"f":null}`)
 		checkDecode(t, mustConfigure(t, plugin, use, keepNullKey+"=false"), b, `{"f":"new"}`)
 	}
@@ -364,7 +364,7 @@ func TestOnlyTheProtobufConverterRejectsNullElements(t *testing.T) {
 		t.Error("the converter has accepted null")
 	}
 	language := Language{Type: schema.Protobuf}
-	write := must.Get(language.NewWriter(data.Schema, must.Get(language.Generate(data.Schema))))
+	write := must.Get(language.NewWriter(data.Schema, must.Get(language.Generate(data.Schema))(t)))(t)
 	if _, err := write(nil, data.Value); err != nil {
 		t.Error(err)
 	}
@@ -377,8 +377,8 @@ func TestProtobufKeepsNullInAMap(t *testing.T) {
 	}, map[string]any{"k": nil})
 	for _, setting := range []string{"optional.for.nullables=true", "wrapper.for.nullables=true"} {
 		c := mustConfigure(t, protobuf, workerRegistry(new(registrytest.Registry)), setting)
-		decoded := must.Get(c.Decode(t.Context(), "t", must.Get(c.Encode(t.Context(), "t", data))))
-		if got := string(must.Get(converters.AppendJSON(nil, decoded))); !strings.Contains(got, "null") {
+		decoded := must.Get(c.Decode(t.Context(), "t", must.Get(c.Encode(t.Context(), "t", data))(t)))(t)
+		if got := string(must.Get(converters.AppendJSON(nil, decoded))(t)); !strings.Contains(got, "null") {
 			t.Errorf("%s: got %s", setting, got)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/twmb/avro"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/schema"
 	"moldau.dev/moldau/internal/schema/row"
 	"moldau.dev/moldau/internal/schema/row/internal/rowtest"
@@ -22,7 +23,9 @@ import (
 //go:embed testdata/samples.txt
 var samples string
 
-func codecOf(text string) *Codec { return rowtest.Must(NewCodec(rowtest.Parse(schema.Avro, text))) }
+func codecOf(t testing.TB, text string) *Codec {
+	return must.Get(NewCodec(rowtest.Parse(schema.Avro, text)))(t)
+}
 
 func record(name, fields string) string {
 	return `{"type":"record","name":"` + name + `","fields":[` + fields + `]}`
@@ -31,13 +34,13 @@ func record(name, fields string) string {
 func TestEveryTypeIsDecoded(t *testing.T) {
 	for _, sample := range rowtest.ParseSamples(samples) {
 		t.Run(sample.Type.Fields[0].Type.String(), func(t *testing.T) {
-			c := codecOf(sample.Schema)
+			c := codecOf(t, sample.Schema)
 			rowtest.CheckType(t, c.Type(), sample.Type.String())
 			rowtest.CheckValue(t, []any{c.Type().Name, c.Type().Fields[0].Doc}, nil,
 				[]any{"shop.Order", rowtest.FirstDoc})
 			library := avro.MustParse(sample.Schema)
 			for i, value := range sample.Values {
-				encoded := rowtest.Must(hex.DecodeString(sample.Encoded[i]))
+				encoded := must.Get(hex.DecodeString(sample.Encoded[i]))(t)
 				if rest, err := library.Decode(encoded, new(any)); err != nil || len(rest) > 0 {
 					t.Errorf("the library left %d bytes of %x, error %v", len(rest), encoded, err)
 				}
@@ -84,7 +87,7 @@ func TestOutputOfAvroLibraryIsDecoded(t *testing.T) {
 		{`"null"`, nil, nil},
 	} {
 		text := record("R", `{"name":"f","type":`+test.schema+`}`)
-		got, err := codecOf(text).Decode(rowtest.Must(avro.MustParse(text).Encode(map[string]any{"f": test.library})))
+		got, err := codecOf(t, text).Decode(must.Get(avro.MustParse(text).Encode(map[string]any{"f": test.library}))(t))
 		rowtest.CheckValue(t, got, err, []any{test.want})
 	}
 }
@@ -92,7 +95,7 @@ func TestOutputOfAvroLibraryIsDecoded(t *testing.T) {
 var unionSchema = `["null","int",` + record("a.E", "") + "," + record("b.E", `{"name":"n","type":"null"}`) + "]"
 
 func TestUnionBecomesStructWithExactlyOneValue(t *testing.T) {
-	c := codecOf(unionSchema)
+	c := codecOf(t, unionSchema)
 	rowtest.CheckType(t, c.Type(), "struct<int: int32?, E: struct<>?, b_E: struct<n: string?>?>?")
 	for payload, want := range map[string]any{
 		"\x00":     nil,
@@ -106,7 +109,7 @@ func TestUnionBecomesStructWithExactlyOneValue(t *testing.T) {
 }
 
 func TestUnionBranchesGetUniqueNames(t *testing.T) {
-	c := codecOf("[" + record("a.E", "") + "," + record("E", "") + "]")
+	c := codecOf(t, "["+record("a.E", "")+","+record("E", "")+"]")
 	rowtest.CheckType(t, c.Type(), "struct<E: struct<>?, E1: struct<>?>")
 }
 
@@ -116,16 +119,16 @@ func TestAllUsesOfNamedTypeShareOneNameString(t *testing.T) {
 		fields += fmt.Sprintf(`,{"name":"f%d","type":"E"}`, i)
 	}
 	parsed := rowtest.Parse(schema.Avro, record(strings.Repeat("n", 1000)+".R", fields))
-	rowtest.CheckAllocation(t, 5<<20, func() { rowtest.Must(NewCodec(parsed)) })
+	rowtest.CheckAllocation(t, 5<<20, func() { must.Get(NewCodec(parsed))(t) })
 }
 
 func TestTopLevelBytesHaveNoLengthPrefix(t *testing.T) {
-	got, err := codecOf(`"bytes"`).Decode([]byte("abc"))
+	got, err := codecOf(t, `"bytes"`).Decode([]byte("abc"))
 	rowtest.CheckValue(t, got, err, []byte("abc"))
 }
 
 func TestInvalidDefaultIsIgnored(t *testing.T) {
-	if f := codecOf(record("R", `{"name":"f","type":"string","default":null}`)).Type().Fields[0]; f.HasDefault {
+	if f := codecOf(t, record("R", `{"name":"f","type":"string","default":null}`)).Type().Fields[0]; f.HasDefault {
 		t.Errorf("got the default %v, want none", f.Default)
 	}
 }
@@ -146,7 +149,7 @@ func TestDecodeErrorsNameTheField(t *testing.T) {
 			"f: the value is not a number of at most 2",
 		},
 	} {
-		_, err := codecOf(record("R", `{"name":"f","type":`+test.schema+`}`)).Decode([]byte(test.payload))
+		_, err := codecOf(t, record("R", `{"name":"f","type":`+test.schema+`}`)).Decode([]byte(test.payload))
 		rowtest.CheckError(t, err, test.want)
 	}
 }
@@ -168,10 +171,10 @@ func TestRecursiveAndExponentialSchemasAreRejected(t *testing.T) {
 }
 
 func FuzzDecode(f *testing.F) {
-	seeds := []rowtest.FuzzSeed{{Codec: codecOf(unionSchema)}}
+	seeds := []rowtest.FuzzSeed{{Codec: codecOf(f, unionSchema)}}
 	for _, sample := range rowtest.ParseSamples(samples) {
-		data := rowtest.Must(hex.DecodeString(sample.Encoded[0]))
-		seeds = append(seeds, rowtest.FuzzSeed{Codec: codecOf(sample.Schema), Data: data})
+		data := must.Get(hex.DecodeString(sample.Encoded[0]))(f)
+		seeds = append(seeds, rowtest.FuzzSeed{Codec: codecOf(f, sample.Schema), Data: data})
 	}
 	rowtest.Fuzz(f, seeds)
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/schema"
 	"moldau.dev/moldau/internal/schema/row"
 	"moldau.dev/moldau/internal/schema/row/internal/codec"
@@ -23,26 +24,26 @@ import (
 //go:embed testdata/samples.txt
 var samples string
 
-func codecOf(text string) *Codec {
-	return rowtest.Must(NewCodec(rowtest.Must(TypeOf(rowtest.Parse(schema.JSON, text)))))
+func codecOf(t testing.TB, text string) *Codec {
+	return must.Get(NewCodec(must.Get(TypeOf(rowtest.Parse(schema.JSON, text)))(t)))(t)
 }
 
 func TestEveryTypeIsDecoded(t *testing.T) {
 	for _, sample := range rowtest.ParseSamples(samples) {
 		t.Run(sample.Type.Fields[0].Type.String(), func(t *testing.T) {
 			text := sample.Schema
-			c := codecOf(text)
+			c := codecOf(t, text)
 			rowtest.CheckType(t, c.Type(), sample.Type.String())
 			compiler := jsonschema.NewCompiler()
 			compiler.AssertFormat()
 			compiler.AssertContent()
-			compiler.AddResource("s.json", rowtest.Must(jsonschema.UnmarshalJSON(strings.NewReader(text))))
+			compiler.AddResource("s.json", must.Get(jsonschema.UnmarshalJSON(strings.NewReader(text)))(t))
 			library := compiler.MustCompile("s.json")
 			for i, value := range sample.Values {
 				document := []byte(sample.Encoded[i])
 				got, err := c.Decode(document)
 				rowtest.CheckValue(t, got, err, value)
-				err = library.Validate(rowtest.Must(jsonschema.UnmarshalJSON(bytes.NewReader(document))))
+				err = library.Validate(must.Get(jsonschema.UnmarshalJSON(bytes.NewReader(document)))(t))
 				if err != nil {
 					t.Errorf("the library rejects %s: %v", document, err)
 				}
@@ -54,12 +55,12 @@ func TestEveryTypeIsDecoded(t *testing.T) {
 func TestTypeHasNamesDocsAndDefaultsOfSchema(t *testing.T) {
 	for _, sample := range rowtest.ParseSamples(samples) {
 		// Make the first sample value the default of each property.
-		root := rowtest.Must(jsonschema.UnmarshalJSON(strings.NewReader(sample.Schema))).(map[string]any)
-		defaults := rowtest.Must(jsonschema.UnmarshalJSON(strings.NewReader(sample.Encoded[0]))).(map[string]any)
+		root := must.Get(jsonschema.UnmarshalJSON(strings.NewReader(sample.Schema)))(t).(map[string]any)
+		defaults := must.Get(jsonschema.UnmarshalJSON(strings.NewReader(sample.Encoded[0])))(t).(map[string]any)
 		for name, property := range root["properties"].(map[string]any) {
 			property.(map[string]any)["default"] = defaults[name]
 		}
-		c := codecOf(string(rowtest.Must(json.Marshal(root))))
+		c := codecOf(t, string(must.Get(json.Marshal(root))(t)))
 		rowtest.CheckType(t, c.Type(), sample.Type.String())
 		got, err := c.Decode([]byte("{}"))
 		rowtest.CheckValue(t, []any{c.Type().Name, c.Type().Fields[0].Doc, got}, err,
@@ -90,7 +91,7 @@ func TestJSONSchemasMapToExpectedRowTypes(t *testing.T) {
 		`{"type":"object","allOf":[{"properties":{"a":{}}}]}`:                                "struct<a: json?>",
 		`{"properties":{"a":{"type":"string","default":1}}}`:                                 "struct<a: string?>",
 	} {
-		rowtest.CheckType(t, codecOf(text).Type(), want)
+		rowtest.CheckType(t, codecOf(t, text).Type(), want)
 	}
 }
 
@@ -101,7 +102,7 @@ func TestDecodeAcceptsNonCanonicalJSONValues(t *testing.T) {
 	}{
 		{"int64", `"9007199254740993"`, int64(9007199254740993)},
 		{"int32", `1.0e3`, int32(1000)},
-		{"decimal(20,2)", `123456789012345678.90`, rowtest.Must(row.ParseDecimal("12345678901234567890", 20, 0))},
+		{"decimal(20,2)", `123456789012345678.90`, must.Get(row.ParseDecimal("12345678901234567890", 20, 0))(t)},
 		{"decimal(4,2)", `"-1e-2"`, big.NewInt(-1)},
 		{"float32", `"-Infinity"`, float32(math.Inf(-1))},
 		{"float64", `"NaN"`, math.NaN()},
@@ -118,7 +119,7 @@ func TestDecodeAcceptsNonCanonicalJSONValues(t *testing.T) {
 		{"uuid", `"AB000000000000000000000000000001"`, [16]byte{0: 0xAB, 15: 1}},
 		{"json", `{ "a": 1.10 }`, `{"a":1.10}`},
 	} {
-		c := rowtest.Must(NewCodec(codec.ParseScalar(test.typ)))
+		c := must.Get(NewCodec(codec.ParseScalar(test.typ)))(t)
 		got, err := c.Decode([]byte(test.document))
 		rowtest.CheckValue(t, got, err, test.want)
 	}
@@ -143,14 +144,14 @@ func TestDecodeErrorsNameTheField(t *testing.T) {
 		{"time(ns)", `{"f0":["00:00:00.0000000001"]}`, "f0[0]: the JSON value is not a valid time(ns)"},
 		{"json", `{"f0":` + strings.Repeat("[", 20_000), "exceeded max depth"},
 	} {
-		c := rowtest.Must(NewCodec(rowtest.Struct(&row.Type{Kind: row.List, Elem: codec.ParseScalar(test.typ)})))
+		c := must.Get(NewCodec(rowtest.Struct(&row.Type{Kind: row.List, Elem: codec.ParseScalar(test.typ)})))(t)
 		_, err := c.Decode([]byte(test.document))
 		rowtest.CheckError(t, err, test.want)
 	}
 }
 
 func TestConnectDecimalAcceptsNumberAndBase64(t *testing.T) {
-	c := codecOf(`{"type":"number","title":"org.apache.kafka.connect.data.Decimal","connect.type":"bytes",
+	c := codecOf(t, `{"type":"number","title":"org.apache.kafka.connect.data.Decimal","connect.type":"bytes",
 		"connect.parameters":{"scale":"2"}}`)
 	for _, document := range []string{`-12.30`, `"+zI="`} {
 		got, err := c.Decode([]byte(document))
@@ -159,7 +160,7 @@ func TestConnectDecimalAcceptsNumberAndBase64(t *testing.T) {
 }
 
 func TestEachUseOfDefaultCountsTowardSizeLimit(t *testing.T) {
-	c := codecOf(`{"type":"array","items":{"properties":{"a":{"default":"` + strings.Repeat("a", 100_000) + `"}}}}`)
+	c := codecOf(t, `{"type":"array","items":{"properties":{"a":{"default":"`+strings.Repeat("a", 100_000)+`"}}}}`)
 	if _, err := c.Decode([]byte("[{}" + strings.Repeat(",{}", 1000) + "]")); !errors.Is(err, row.ErrValueTooLarge) {
 		t.Errorf("got %v, want ErrValueTooLarge", err)
 	}
@@ -178,7 +179,7 @@ func TestSchemaThatExpandsExponentiallyIsRejected(t *testing.T) {
 func FuzzDecode(f *testing.F) {
 	var seeds []rowtest.FuzzSeed
 	for _, sample := range rowtest.ParseSamples(samples) {
-		seeds = append(seeds, rowtest.FuzzSeed{Codec: codecOf(sample.Schema), Data: []byte(sample.Encoded[0])})
+		seeds = append(seeds, rowtest.FuzzSeed{Codec: codecOf(f, sample.Schema), Data: []byte(sample.Encoded[0])})
 	}
 	rowtest.Fuzz(f, seeds)
 }

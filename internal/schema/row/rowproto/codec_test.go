@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/dynamicpb"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/schema"
 	"moldau.dev/moldau/internal/schema/row"
 	"moldau.dev/moldau/internal/schema/row/internal/rowtest"
@@ -28,16 +29,16 @@ const header = `syntax = "proto3"; import "google/protobuf/wrappers.proto"; impo
 	import "google/type/date.proto"; import "google/type/timeofday.proto"; import "confluent/type/decimal.proto";
 	import "google/protobuf/struct.proto";`
 
-func firstMessage(s *schema.Schema) protoreflect.MessageDescriptor {
-	return rowtest.Must(s.Message([]int{0}))
+func firstMessage(t testing.TB, s *schema.Schema) protoreflect.MessageDescriptor {
+	return must.Get(s.Message([]int{0}))(t)
 }
 
-func parse(text string) protoreflect.MessageDescriptor {
-	return firstMessage(rowtest.Parse(schema.Protobuf, text))
+func parse(t testing.TB, text string) protoreflect.MessageDescriptor {
+	return firstMessage(t, rowtest.Parse(schema.Protobuf, text))
 }
 
-func codecOf(fields string) *Codec {
-	return rowtest.Must(NewCodec(parse(header + "message M {" + fields + "}")))
+func codecOf(t testing.TB, fields string) *Codec {
+	return must.Get(NewCodec(parse(t, header+"message M {"+fields+"}")))(t)
 }
 
 // roundTrip checks that encoding and decoding a value returns the same value. It returns the encoding.
@@ -55,8 +56,8 @@ func roundTrip(t *testing.T, c *Codec, value any) []byte {
 func TestEveryTypeRoundTripsThroughCodecAndProtobufLibrary(t *testing.T) {
 	for _, sample := range rowtest.ParseSamples(samples) {
 		t.Run(sample.Type.Fields[0].Type.String(), func(t *testing.T) {
-			desc := parse(sample.Schema)
-			c := rowtest.Must(NewCodec(desc))
+			desc := parse(t, sample.Schema)
+			c := must.Get(NewCodec(desc))(t)
 			rowtest.CheckType(t, c.Type(), sample.Type.String())
 			rowtest.CheckValue(t, []any{c.Type().Name, c.Type().Fields[0].Doc}, nil,
 				[]any{"shop.Order", rowtest.FirstDoc})
@@ -66,7 +67,7 @@ func TestEveryTypeRoundTripsThroughCodecAndProtobufLibrary(t *testing.T) {
 				if err := (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(encoded, message); err != nil {
 					t.Fatal(err)
 				}
-				got, err := c.Decode(rowtest.Must(proto.MarshalOptions{Deterministic: true}.Marshal(message)))
+				got, err := c.Decode(must.Get(proto.MarshalOptions{Deterministic: true}.Marshal(message))(t))
 				rowtest.CheckValue(t, got, err, value)
 			}
 		})
@@ -134,14 +135,14 @@ func TestEncodingMatchesProtobufLibrary(t *testing.T) {
 			[]any{int32(0), []any{int32(1), int32(2)}, []any{nil}},
 		},
 	} {
-		desc := parse(test.schema)
-		c := rowtest.Must(NewCodec(desc))
+		desc := parse(t, test.schema)
+		c := must.Get(NewCodec(desc))(t)
 		rowtest.CheckType(t, c.Type(), test.typ)
 		message := dynamicpb.NewMessage(desc)
 		if err := prototext.Unmarshal([]byte(test.text), message); err != nil {
 			t.Fatal(err)
 		}
-		want := rowtest.Must(proto.MarshalOptions{Deterministic: true}.Marshal(message))
+		want := must.Get(proto.MarshalOptions{Deterministic: true}.Marshal(message))(t)
 		if got := roundTrip(t, c, test.want); !bytes.Equal(got, want) {
 			t.Errorf("%s: got %x, want %x", test.text, got, want)
 		}
@@ -168,7 +169,7 @@ func TestDecodeAcceptsNonCanonicalEncodings(t *testing.T) {
 		"decimal is rescaled": {"confluent.type.Decimal a = 1;", "\x0a\x05\x0a\x01\x07\x18\x08", []any{big.NewInt(70)}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got, err := codecOf(test.fields).Decode([]byte(test.payload))
+			got, err := codecOf(t, test.fields).Decode([]byte(test.payload))
 			rowtest.CheckValue(t, got, err, test.want)
 		})
 	}
@@ -197,7 +198,7 @@ func TestDecodeErrorsNameTheField(t *testing.T) {
 			string(bytes.Repeat([]byte{10, 0}, 10_000)), row.ErrValueTooLarge.Error(),
 		},
 	} {
-		_, err := codecOf(test.fields).Decode([]byte(test.payload))
+		_, err := codecOf(t, test.fields).Decode([]byte(test.payload))
 		rowtest.CheckError(t, err, test.want)
 	}
 }
@@ -215,7 +216,7 @@ func TestAppendRejectsValuesThatProtobufCannotRepresent(t *testing.T) {
 		{"oneof o { bool a = 1; bool b = 2; }", []any{true, false}, "b: another field of the same oneof"},
 		{"google.protobuf.Timestamp a = 1;", []any{rowtest.Time("0000-01-01T00:00:00Z")}, "years 1 to 9999"},
 	} {
-		_, err := codecOf(test.fields).Append(nil, test.value)
+		_, err := codecOf(t, test.fields).Append(nil, test.value)
 		rowtest.CheckError(t, err, test.want)
 	}
 }
@@ -229,7 +230,7 @@ func TestRecursiveAndExponentialSchemasAreRejected(t *testing.T) {
 		row.ErrRecursive:    header + "message M { map<string, M> children = 1; }",
 		row.ErrTypeTooLarge: doubling + "message M40 {}",
 	} {
-		if _, err := NewCodec(parse(text)); !errors.Is(err, want) {
+		if _, err := NewCodec(parse(t, text)); !errors.Is(err, want) {
 			t.Errorf("got %v, want %v", err, want)
 		}
 	}
@@ -238,15 +239,15 @@ func TestRecursiveAndExponentialSchemasAreRejected(t *testing.T) {
 // FuzzDecode checks that every input either fails to decode, or decodes to a valid value that survives a round trip.
 func FuzzDecode(f *testing.F) {
 	codecs := []*Codec{
-		codecOf("oneof o { google.protobuf.BytesValue a = 1; sint32 b = 2; } repeated fixed32 c = 3; uint64 d = 4;"),
-		rowtest.Must(NewCodec(parse("message M { repeated group G = 1 { required bool a = 2; } }"))),
+		codecOf(f, "oneof o { google.protobuf.BytesValue a = 1; sint32 b = 2; } repeated fixed32 c = 3; uint64 d = 4;"),
+		must.Get(NewCodec(parse(f, "message M { repeated group G = 1 { required bool a = 2; } }")))(f),
 	}
 	for i := range codecs {
 		f.Add(uint8(i), []byte{})
 	}
 	for _, sample := range rowtest.ParseSamples(samples) {
-		c := rowtest.Must(NewCodec(parse(sample.Schema)))
-		f.Add(uint8(len(codecs)), rowtest.Must(c.Append(nil, sample.Values[0])))
+		c := must.Get(NewCodec(parse(f, sample.Schema)))(f)
+		f.Add(uint8(len(codecs)), must.Get(c.Append(nil, sample.Values[0]))(f))
 		codecs = append(codecs, c)
 	}
 	f.Fuzz(func(t *testing.T, index uint8, data []byte) {

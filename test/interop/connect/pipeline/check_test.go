@@ -37,8 +37,8 @@ type table map[int64]item
 // check waits until the targets have caught up, and compares them with the source.
 func (p *pipeline) check() {
 	journal := must.Get(query[change](p.context(), p.source,
-		"SELECT jsonb_build_object('op', op, 'item', item) FROM journal ORDER BY n"))
-	want := must.Get(p.readTable(p.source))
+		"SELECT jsonb_build_object('op', op, 'item', item) FROM journal ORDER BY n"))(p.t)
+	want := must.Get(p.readTable(p.source))(p.t)
 	p.await("the PostgreSQL target", func() error {
 		got, err := p.readTable(p.mirror)
 		return cmp.Or(err, compareTables(got, want))
@@ -125,7 +125,7 @@ func (p *pipeline) readTable(server *dataserver.Postgres) (table, error) {
 
 func (p *pipeline) readHistory() (events []event) {
 	rows := must.Get(p.history.DB.Query(
-		"SELECT part, __op, id, version, body, coalesce(note, '') FROM items ORDER BY arrival"))
+		"SELECT part, __op, id, version, body, coalesce(note, '') FROM items ORDER BY arrival"))(p.t)
 	defer rows.Close()
 	for rows.Next() {
 		var e event
@@ -134,12 +134,12 @@ func (p *pipeline) readHistory() (events []event) {
 		}
 		events = append(events, e)
 	}
-	return must.Get(events, rows.Err())
+	return must.Get(events, rows.Err())(p.t)
 }
 
 // readTopic returns the committed events of the JSON topic.
 func (p *pipeline) readTopic() (events []event, _ error) {
-	cl := must.Get(kgo.NewClient(kgo.SeedBrokers(p.nodes[0].Addr())))
+	cl := must.Get(kgo.NewClient(kgo.SeedBrokers(p.nodes[0].Addr())))(p.t)
 	defer cl.Close()
 	err := client.ScanTopic(p.context(), cl, jsonTopic, func(r *kgo.Record) error {
 		if r.Value == nil {

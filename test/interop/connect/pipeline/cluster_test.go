@@ -55,7 +55,7 @@ func (p *pipeline) startNodes() {
 	}
 	for i, n := range cluster.Nodes {
 		worker := testport.Address(p.t)
-		log := must.Get(os.Create(filepath.Join(logDir, fmt.Sprintf("node-%d.log", n.ID))))
+		log := must.Get(os.Create(filepath.Join(logDir, fmt.Sprintf("node-%d.log", n.ID))))(p.t)
 		n.Log = log
 		n.Overrides = append(n.Overrides, "moldau.connect.listener="+worker,
 			"advertised.listeners=PLAINTEXT://"+p.proxy(cluster.Brokers[i]).Addr+

@@ -51,7 +51,7 @@ func pick[T any](choices []T) T { return choices[rand.IntN(len(choices))] }
 func (p *pipeline) findTask(connector string) (host *node, pid int) {
 	p.await("a task of "+connector, func() error {
 		for _, i := range rand.Perm(nodeCount) {
-			for child, command := range must.Get(moldau.Children(p.t.Context(), p.nodes[i].PID())) {
+			for child, command := range must.Get(moldau.Children(p.t.Context(), p.nodes[i].PID()))(p.t) {
 				if strings.Contains(command, strconv.Quote(connector)) {
 					host, pid = p.nodes[i], child
 					return nil
@@ -71,7 +71,7 @@ func (p *pipeline) busyNode() *node {
 
 // coordinator returns the node that coordinates the group of the workers.
 func (p *pipeline) coordinator() (n *node) {
-	cl := must.Get(kgo.NewClient(kgo.SeedBrokers(p.nodes[0].Addr())))
+	cl := must.Get(kgo.NewClient(kgo.SeedBrokers(p.nodes[0].Addr())))(p.t)
 	defer cl.Close()
 	p.await("the coordinator", func() error {
 		found := kadm.NewClient(cl).FindGroupCoordinators(p.t.Context(), "moldau-connect")["moldau-connect"]
@@ -118,7 +118,7 @@ func (p *pipeline) freezeNode() {
 func (p *pipeline) freezeMachine(n *node, atLeast time.Duration) {
 	began := time.Now()
 	n.Signal(syscall.SIGSTOP)
-	tasks := must.Get(moldau.Children(p.t.Context(), n.PID()))
+	tasks := must.Get(moldau.Children(p.t.Context(), n.PID()))(p.t)
 	for pid := range tasks {
 		signal(pid, syscall.SIGSTOP)
 		p.t.Cleanup(func() { signal(pid, syscall.SIGCONT) }) // A frozen task would outlive a failed test.

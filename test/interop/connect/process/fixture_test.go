@@ -78,7 +78,7 @@ func startNode(t *testing.T, dir string, settings ...string) *server {
 		"moldau.http.listener=" + ports[0], "moldau.connect.listener=" + ports[1], "moldau.registry.listener=",
 		"moldau.sql.listener=",
 		"moldau.rest.listener=", "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1",
-	}, settings...)}))
+	}, settings...)}))(t)
 	s := &server{node, client{url: "http://" + ports[1]}, "http://" + ports[0]}
 	s.stopWith(t)
 	return s
@@ -97,7 +97,7 @@ func startWorker(t *testing.T, cmd *exec.Cmd, brokers string, settings ...string
 	lines = append(lines, "offset.storage.partitions=1", "status.storage.partitions=1",
 		"key.converter=StringConverter", "value.converter=StringConverter")
 	cmd.Args = append(cmd.Args, writeFile(t, t.TempDir(), "worker.properties", append(lines, settings...)...))
-	s := &server{must.Get(moldau.Run(cmd, nil)), client{url: url}, url}
+	s := &server{must.Get(moldau.Run(cmd, nil))(t), client{url: url}, url}
 	s.stopWith(t)
 	must.Eventually(t, "a healthy worker", func() error {
 		_, text := s.do("GET", "/health", nil)
@@ -108,8 +108,8 @@ func startWorker(t *testing.T, cmd *exec.Cmd, brokers string, settings ...string
 
 func builtinWorker() *exec.Cmd { return exec.Command(binary, "connect") }
 
-func probeWorker() *exec.Cmd {
-	cmd := exec.Command(must.Get(os.Executable()))
+func probeWorker(t testing.TB) *exec.Cmd {
+	cmd := exec.Command(must.Get(os.Executable())(t))
 	cmd.Env = append(os.Environ(), workerVariable+"=1")
 	return cmd
 }
@@ -117,9 +117,9 @@ func probeWorker() *exec.Cmd {
 func writeFile(t *testing.T, dir, name string, lines ...string) string {
 	t.Helper()
 	path := filepath.Join(dir, name)
-	file := must.Get(os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600))
+	file := must.Get(os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600))(t)
 	defer file.Close()
-	must.Get(file.WriteString(strings.Join(lines, "\n") + "\n"))
+	must.Get(file.WriteString(strings.Join(lines, "\n") + "\n"))(t)
 	return path
 }
 
@@ -128,7 +128,14 @@ type client struct{ url, user, password string }
 
 // do returns the status and the body of the response, or 0 and the error.
 func (c client) do(method, path string, body any) (int, string) {
-	req := must.Get(http.NewRequest(method, c.url+path, bytes.NewReader(must.Get(json.Marshal(body)))))
+	content, err := json.Marshal(body)
+	if err != nil {
+		return 0, err.Error()
+	}
+	req, err := http.NewRequest(method, c.url+path, bytes.NewReader(content))
+	if err != nil {
+		return 0, err.Error()
+	}
 	req.Header.Set("Content-Type", "application/json")
 	if c.user != "" {
 		req.SetBasicAuth(c.user, c.password)
@@ -139,7 +146,11 @@ func (c client) do(method, path string, body any) (int, string) {
 		return 0, err.Error()
 	}
 	defer resp.Body.Close()
-	return resp.StatusCode, string(must.Get(io.ReadAll(resp.Body)))
+	text, err := io.ReadAll(resp.Body)
+	if err != nil {
+		return 0, err.Error()
+	}
+	return resp.StatusCode, string(text)
 }
 
 func (c client) expect(t *testing.T, method, path string, body any, status int, text string) {
@@ -201,6 +212,6 @@ func (p *pipeline) checkFlow(t *testing.T) {
 }
 
 // tasksOf returns the command lines of the children of a process by their IDs.
-func tasksOf(parent int) map[int]string {
-	return must.Get(moldau.Children(context.Background(), parent))
+func tasksOf(t testing.TB, parent int) map[int]string {
+	return must.Get(moldau.Children(context.Background(), parent))(t)
 }

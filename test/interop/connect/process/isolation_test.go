@@ -25,11 +25,11 @@ const secret = "correct-horse-battery"
 func TestMisbehavingTasksHarmNoOtherTask(t *testing.T) {
 	t.Parallel()
 	p := pipeline{dir: t.TempDir()}
-	worker := startWorker(t, probeWorker(), startNode(t, t.TempDir()).Addr(), "moldau.connect.allowed.paths="+p.dir,
+	worker := startWorker(t, probeWorker(t), startNode(t, t.TempDir()).Addr(), "moldau.connect.allowed.paths="+p.dir,
 		"moldau.connect.task.memory.bytes=100000000", "task.shutdown.graceful.timeout.ms=1000")
 	p.create(t, worker.client)
 	p.checkFlow(t)
-	healthy := tasksOf(worker.PID())
+	healthy := tasksOf(t, worker.PID())
 	for action, want := range map[string]string{
 		"panic": "panic: the password is [hidden]", "allocate": "moldau.connect.task.memory.bytes", "hang": "Hanging",
 	} {
@@ -37,13 +37,13 @@ func TestMisbehavingTasksHarmNoOtherTask(t *testing.T) {
 		worker.awaitText(t, "/connectors/"+action+"/explain", want)
 		p.checkFlow(t)
 		_, all := worker.do("GET", "/connectors?expand=info&expand=status&expand=explain", nil)
-		if strings.Contains(fmt.Sprint(all, worker.Output(), tasksOf(worker.PID())), secret) {
+		if strings.Contains(fmt.Sprint(all, worker.Output(), tasksOf(t, worker.PID())), secret) {
 			t.Errorf("%s: the secret is in a response, the log or a command line", action)
 		}
 		worker.expect(t, "DELETE", "/connectors/"+action, nil, http.StatusNoContent, "")
 	}
 	must.Eventually(t, "the healthy tasks", func() error {
-		if now := tasksOf(worker.PID()); fmt.Sprint(now) != fmt.Sprint(healthy) {
+		if now := tasksOf(t, worker.PID()); fmt.Sprint(now) != fmt.Sprint(healthy) {
 			return fmt.Errorf("the tasks are %v, want %v", now, healthy)
 		}
 		return nil
@@ -73,14 +73,14 @@ func TestNodeOutlivesItsTasksButNotTheReverse(t *testing.T) {
 	p.create(t, client{url: node.metricsURL + "/connect"})
 	p.checkFlow(t)
 
-	for pid := range tasksOf(node.PID()) {
+	for pid := range tasksOf(t, node.PID()) {
 		_ = syscall.Kill(pid, syscall.SIGSTOP)
 	}
 	p.checkFlow(t)
 	node.awaitText(t, "/connectors/in/explain", "did not respond")
 	checkMetricsAreKnown(t, node.metrics())
 
-	tasks := tasksOf(node.PID())
+	tasks := tasksOf(t, node.PID())
 	node.Kill()
 	for pid := range tasks {
 		must.Eventually(t, "the end of the tasks", func() error {
@@ -106,12 +106,13 @@ func checkMetricsAreKnown(t *testing.T, exported string) {
 	t.Helper()
 	const root = "../../../../"
 	names := regexp.MustCompile(`\b(kafka|moldau)_connect_\w+`)
-	for _, name := range names.FindAllString(string(must.Get(os.ReadFile(root+"deploy/prometheus/alerts.yml"))), -1) {
+	alerts := string(must.Get(os.ReadFile(root + "deploy/prometheus/alerts.yml"))(t))
+	for _, name := range names.FindAllString(alerts, -1) {
 		if !strings.Contains(exported, "# TYPE "+name+" ") {
 			t.Errorf("an alert uses %s, which is not exported", name)
 		}
 	}
-	page := string(must.Get(os.ReadFile(root + "docs/operations/connect.md")))
+	page := string(must.Get(os.ReadFile(root + "docs/operations/connect.md"))(t))
 	states := regexp.MustCompile(`connector_[a-z]+_task_count`)
 	for _, name := range names.FindAllString(exported, -1) {
 		name = states.ReplaceAllString(name, "connector_STATE_task_count")

@@ -122,7 +122,7 @@ func TestDeviceLosesItsPermissions(t *testing.T) {
 	t.Parallel()
 	cluster := startSecureCluster(t)
 	cluster.run("users create device")
-	worker := startWorker(t, probeWorker(), "", append(cluster.login, "moldau.connect.super.users=User:admin")...)
+	worker := startWorker(t, probeWorker(t), "", append(cluster.login, "moldau.connect.super.users=User:admin")...)
 	admin := client{worker.url, "admin", secret}
 	admin.create(t, "wrong", api.Config{"connector.class": "Probe", "action": "login", "password": "guessed"})
 	admin.awaitText(t, "/connectors/wrong/explain", "the user name or the password is wrong")
@@ -138,7 +138,7 @@ func TestDevicesLogInEvenIfTheRESTAPIIsOpen(t *testing.T) {
 	t.Parallel()
 	cluster := startSecureCluster(t)
 	cluster.run("users create device")
-	worker := startWorker(t, probeWorker(), "", append(cluster.login, "moldau.connect.require.login=false")...)
+	worker := startWorker(t, probeWorker(t), "", append(cluster.login, "moldau.connect.require.login=false")...)
 	worker.create(t, "wrong", api.Config{"connector.class": "Probe", "action": "login", "password": "guessed"})
 	worker.awaitText(t, "/connectors/wrong/explain", "the user name or the password is wrong")
 	worker.create(t, "right", api.Config{"connector.class": "Probe", "action": "login", "password": secret})
@@ -198,7 +198,7 @@ func TestMQTTDeviceOfNodeLogsInUntilItIsDeleted(t *testing.T) {
 		t.Fatal(err)
 	}
 	event := regexp.MustCompile(`"event":"allowed".*"principal":"User:device".*"operation":"WRITE".*"sensors"`)
-	must.Eventually(t, "the audit event", func() bool { return event.Match(must.Get(os.ReadFile(auditFile))) })
+	must.Eventually(t, "the audit event", func() bool { return event.Match(must.Get(os.ReadFile(auditFile))(t)) })
 	cluster.run("users delete device --yes")
 	must.Eventually(t, "the rejection of the device", func() error {
 		if publish() == nil {
@@ -211,8 +211,8 @@ func TestMQTTDeviceOfNodeLogsInUntilItIsDeleted(t *testing.T) {
 func TestWorkersWithCertificates(t *testing.T) {
 	t.Parallel()
 	certs, ports := t.TempDir(), testport.Addresses(t, 3)
-	must.Get(exec.Command(binary, "certs", "node", "localhost", "127.0.0.1", "--dir", certs).Output())
-	stores := strings.Fields(string(must.Get(os.ReadFile(filepath.Join(certs, "localhost.properties")))))
+	must.Get(exec.Command(binary, "certs", "node", "localhost", "127.0.0.1", "--dir", certs).Output())(t)
+	stores := strings.Fields(string(must.Get(os.ReadFile(filepath.Join(certs, "localhost.properties")))(t)))
 	inNode, standalone := pipeline{dir: t.TempDir()}, pipeline{dir: t.TempDir()}
 	node := startNode(t, t.TempDir(), append(stores, "moldau.connect.allowed.paths="+inNode.dir,
 		"listeners=SSL://"+ports[0]+",PLAINTEXT://"+ports[1]+",CONTROLLER://"+ports[2],

@@ -10,8 +10,6 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
-
-	"moldau.dev/moldau/internal/base/must"
 )
 
 // column is a column type with SQL literals. Each column that allows it also gets NULL.
@@ -182,7 +180,12 @@ func number(text string) string {
 }
 
 // cents is for the columns that store an approximation, but show two digits after the decimal point.
-func cents(text string) string { return fmt.Sprintf("%.2f", must.Get(strconv.ParseFloat(text, 32))) }
+func cents(text string) string {
+	if n, err := strconv.ParseFloat(text, 32); err == nil {
+		return fmt.Sprintf("%.2f", n)
+	}
+	return text
+}
 
 // points returns the coordinates in PostgreSQL's text, or in MariaDB's SRID and Well-Known Binary.
 func points(text string) string {
@@ -190,7 +193,11 @@ func points(text string) string {
 	var numbers []float64
 	if strings.ContainsAny(text[:1], "([") {
 		for field := range strings.FieldsFuncSeq(text, func(r rune) bool { return strings.ContainsRune("([,])", r) }) {
-			numbers = append(numbers, must.Get(strconv.ParseFloat(field, 64)))
+			n, err := strconv.ParseFloat(field, 64)
+			if err != nil {
+				return text
+			}
+			numbers = append(numbers, n)
 		}
 		return fmt.Sprint(numbers)
 	}
@@ -198,7 +205,9 @@ func points(text string) string {
 	kind := int(text[typeOffset])
 	coordinates := []byte(text[headerSize+(kind-1)*countSize:])
 	numbers = make([]float64, len(coordinates)/8)
-	must.Get(byteorder.Decode(coordinates, byteorder.LittleEndian, numbers))
+	if _, err := byteorder.Decode(coordinates, byteorder.LittleEndian, numbers); err != nil {
+		return text
+	}
 	if kind == polygon {
 		numbers = numbers[:len(numbers)-2] // The last point repeats the first.
 	}

@@ -67,7 +67,7 @@ func startMariaDB(t *testing.T) *database {
 		exec: func(statements string) { server.Exec(statements) },
 		read: func(table string) map[string]string {
 			// With an argument, the driver uses the binary protocol, in which a FLOAT has all its digits.
-			rows := must.Get(server.DB.QueryContext(t.Context(), "SELECT id, v FROM "+table+" WHERE ?", true))
+			rows := must.Get(server.DB.QueryContext(t.Context(), "SELECT id, v FROM "+table+" WHERE ?", true))(t)
 			texts := map[string]string{}
 			for rows.Next() {
 				var id string

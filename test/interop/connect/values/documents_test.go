@@ -77,7 +77,7 @@ func TestSlowDocumentSinks(t *testing.T) {
 		})
 		checkDocuments(t, run, documents, func(n int, d document) {
 			source := server.Do(t, http.MethodGet, fmt.Sprint("/t/_source/t%2B0%2B", n), "")
-			got, err := converters.JSONFormat{}.Value(d.Value.Schema, must.Get(jsontree.Parse(source)))
+			got, err := converters.JSONFormat{}.Value(d.Value.Schema, must.Get(jsontree.Parse(source))(t))
 			if err != nil || !slices.Equal(leaves(got), leaves(d.Value.Value)) {
 				t.Errorf("%s: the index has %v, with the error %v", d.table.describe(d.event), leaves(got), err)
 			}
@@ -192,7 +192,7 @@ func TestSlowMongoDBSource(t *testing.T) {
 	}
 	for i, c := range bsonCases() {
 		want, name := parse(c.text), fmt.Sprint("c", i)
-		must.Get(db.Collection(name).InsertOne(t.Context(), want))
+		must.Get(db.Collection(name).InsertOne(t.Context(), want))(t)
 		for _, format := range []string{"json", "bson", "schema"} {
 			config := mongoConfig(server, name)
 			config["startup.mode"], config["publish.full.document.only"] = "copy_existing", "true"
@@ -212,11 +212,12 @@ func TestSlowMongoDBSource(t *testing.T) {
 				continue
 			}
 			r := batch.Records[0]
-			r.Value = must.Get(converter.Decode(t.Context(), "", must.Get(converter.Encode(t.Context(), "", r.Value))))
+			r.Value = must.Get(converter.Decode(t.Context(), "",
+				must.Get(converter.Encode(t.Context(), "", r.Value))(t)))(t)
 			sink := connecttest.StartSink(t, mongodb.Plugins()[1], mongoConfig(server, name+format))
 			sink.Write(r)
 			sink.Crash()
-			got := must.Get(db.Collection(name+format).FindOne(t.Context(), bson.D{}).Raw())
+			got := must.Get(db.Collection(name+format).FindOne(t.Context(), bson.D{}).Raw())(t)
 			if c.becomesText && format == "schema" {
 				text := strings.NewReplacer(`{"$regex":`, `{"$regularExpression": {"pattern":`, `"$options": "i"`,
 					`"options": "i"}`).Replace(got.Lookup("v").StringValue()) // The Go driver lacks the legacy form.

@@ -57,7 +57,7 @@ func allRows(tables []*table) *connect.Struct {
 func checkHTTP(t *testing.T, tables []*table) {
 	all, bodies := allRows(tables), make(chan []byte, 1)
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		bodies <- must.Get(io.ReadAll(r.Body))
+		bodies <- must.Get(io.ReadAll(r.Body))(t)
 	}))
 	defer server.Close()
 	connecttest.StartSink(t, httpsink.Plugins()[1], map[string]string{
@@ -75,11 +75,11 @@ func checkObject(t *testing.T, format string, read objectReader, tables []*table
 		"store.url": "file://" + dir, "s3.bucket.name": "b", "flush.size": "1", "moldau.exactly.once": "false",
 		"format.class": "io.confluent.connect.s3.format." + strings.ToLower(format) + "." + format + "Format",
 	}).Write(connect.Record{Topic: "t", Value: connect.Data{Schema: all.Schema, Value: all}})
-	files := must.Get(filepath.Glob(filepath.Join(dir, "b/topics/t/*/t+*")))
+	files := must.Get(filepath.Glob(filepath.Join(dir, "b/topics/t/*/t+*")))(t)
 	if len(files) != 1 {
 		t.Fatalf("the objects are %v", files)
 	}
-	got := read(t, must.Get(os.ReadFile(files[0])), all.Schema)
+	got := read(t, must.Get(os.ReadFile(files[0]))(t), all.Schema)
 	if diff := cmp.Diff(sortedLeaves(all), slices.Sorted(slices.Values(got))); diff != "" {
 		t.Errorf("the object has other values (-want +got):\n%s", diff)
 	}
@@ -120,20 +120,20 @@ func leaves(value any) (texts []string) {
 // sortedLeaves is for the formats that reorder fields.
 func sortedLeaves(value any) []string { return slices.Sorted(slices.Values(leaves(value))) }
 
-func readJSON(_ *testing.T, object []byte, schema *connect.Schema) []string {
-	return leaves(must.Get(converters.JSONFormat{}.Value(schema, must.Get(jsontree.Parse(object)))))
+func readJSON(t *testing.T, object []byte, schema *connect.Schema) []string {
+	return leaves(must.Get(converters.JSONFormat{}.Value(schema, must.Get(jsontree.Parse(object))(t)))(t))
 }
 
-func readAvro(_ *testing.T, object []byte, schema *connect.Schema) []string {
+func readAvro(t *testing.T, object []byte, schema *connect.Schema) []string {
 	const markerSize = 16 // The same marker ends the header and each block.
 	block := avrowire.NewReader(bytes.Split(object, object[len(object)-markerSize:])[1])
 	block.Long() // This is the number of records.
-	avroType := must.Get(avrodata.Options{}.Schema(schema)).AvroType()
-	return leaves(must.Get(avrodata.Options{}.Decode(schema, avroType, block.Bytes())))
+	avroType := must.Get(avrodata.Options{}.Schema(schema))(t).AvroType()
+	return leaves(must.Get(avrodata.Options{}.Decode(schema, avroType, block.Bytes()))(t))
 }
 
 func readParquet(t *testing.T, object []byte, _ *connect.Schema) []string {
-	reader := must.Get(parquet.OpenFile(bytes.NewReader(object), int64(len(object)))).RowGroups()[0].Rows()
+	reader := must.Get(parquet.OpenFile(bytes.NewReader(object), int64(len(object))))(t).RowGroups()[0].Rows()
 	defer reader.Close()
 	rows := make([]parquet.Row, 1)
 	if _, err := reader.ReadRows(rows); !errors.Is(err, io.EOF) {

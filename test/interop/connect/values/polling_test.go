@@ -33,7 +33,7 @@ func TestSlowPollingSource(t *testing.T) {
 				compared++
 				if !isEqual(got, want[id], table.canonical) {
 					t.Errorf("%s: %s with %s: the copy has %q instead of %q", db.name, table.definition,
-						table.literals[must.Get(strconv.Atoi(id))], got, want[id])
+						table.literals[must.Get(strconv.Atoi(id))(t)], got, want[id])
 				}
 			}
 			total += len(want)

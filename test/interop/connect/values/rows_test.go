@@ -30,7 +30,7 @@ import (
 // checkRow decodes an event as the writer of Iceberg tables does. An error there becomes an error row, which is allowed
 // only for the values that MariaDB cannot store either.
 func checkRow(t *testing.T, table *table, r connect.Record, registry *registrytest.Registry, encoded []byte) {
-	codec, payload := rowCodecOf(registry, encoded)
+	codec, payload := rowCodecOf(t, registry, encoded)
 	got, err := codec.Decode(payload)
 	if err != nil {
 		if !slices.Contains(table.notInMariaDB, table.literalOf(r)) {
@@ -61,7 +61,7 @@ func sqlCodecs(t *testing.T, registryURL string) func(topic string) (*format.Cod
 	client := registryclient.HTTP{URL: registryURL, Do: http.DefaultClient.Do}
 	registry := format.NewRegistry(t.Context(), client.Send)
 	return memo.Func(func(topic string) (*format.Codec, error) {
-		return format.NewCodec(must.Get(registry.Infer(t.Context(), format.Part{Topic: topic})), registry)
+		return format.NewCodec(must.Get(registry.Infer(t.Context(), format.Part{Topic: topic}))(t), registry)
 	})
 }
 
@@ -89,18 +89,18 @@ type rowCodec interface {
 	Decode([]byte) (any, error)
 }
 
-func rowCodecOf(registry *registrytest.Registry, encoded []byte) (_ rowCodec, payload []byte) {
+func rowCodecOf(t testing.TB, registry *registrytest.Registry, encoded []byte) (_ rowCodec, payload []byte) {
 	id, payload, _ := schema.ReadID(encoded)
 	registered := registry.Schemas()[id.Number-1]
 	s := must.Get(schema.Parse(schema.Source{
 		Type: cmp.Or(schema.Type(registered.Type), schema.Avro), Text: registered.Text,
-	}))
+	}))(t)
 	switch s.Type() {
 	case schema.Avro:
-		return must.Get(rowavro.NewCodec(s)), payload
+		return must.Get(rowavro.NewCodec(s))(t), payload
 	case schema.Protobuf:
 		indexes, payload, _ := schema.ReadIndexes(payload)
-		return must.Get(rowproto.NewCodec(must.Get(s.Message(indexes)))), payload
+		return must.Get(rowproto.NewCodec(must.Get(s.Message(indexes))(t)))(t), payload
 	}
-	return must.Get(rowjson.NewCodec(must.Get(rowjson.TypeOf(s)))), payload
+	return must.Get(rowjson.NewCodec(must.Get(rowjson.TypeOf(s))(t)))(t), payload
 }

@@ -101,10 +101,10 @@ func convert(t *testing.T, name string, tables []*table) (converted []*table) {
 		settings["optional.for.nullables"], settings["enhanced.protobuf.schema.support"] = "true", "true"
 	}
 	plugins := catalog.Catalog(append(converters.Plugins(), confluent.Plugins()...))
-	plugin := must.Get(plugins.Find(name, catalog.Converter))
+	plugin := must.Get(plugins.Find(name, catalog.Converter))(t)
 	config, reports := connecttest.Config(t, *plugin, settings), new(changeCounter)
 	config.Monitor = reports
-	converter := must.Get(plugin.NewConverter(config, connect.ConverterOptions{}))
+	converter := must.Get(plugin.NewConverter(config, connect.ConverterOptions{}))(t)
 	for _, original := range tables {
 		table := *original
 		table.records, converted = nil, append(converted, &table)
@@ -139,7 +139,7 @@ func convert(t *testing.T, name string, tables []*table) (converted []*table) {
 			}
 			if name != "Json" {
 				checkRow(t, &table, r, registry, encoded)
-				checkSQL(t, &table, r, must.Get(sqlCodecOf(r.Topic)), encoded)
+				checkSQL(t, &table, r, must.Get(sqlCodecOf(r.Topic))(t), encoded)
 			}
 			table.records = append(table.records, r)
 		}

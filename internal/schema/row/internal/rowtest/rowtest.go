@@ -26,8 +26,8 @@ type Sample struct {
 	Values []any
 }
 
-// Must returns value, or panics if err is not nil.
-func Must[T any](value T, err error) T {
+// literal returns the value that was parsed from a constant. Like regexp.MustCompile, it panics if err is not nil.
+func literal[T any](value T, err error) T {
 	if err != nil {
 		panic(err)
 	}
@@ -36,7 +36,7 @@ func Must[T any](value T, err error) T {
 
 // Parse parses a schema that is known to be valid.
 func Parse(language schema.Type, text string) *schema.Schema {
-	return Must(schema.Parse(schema.Source{Type: language, Text: text}))
+	return literal(schema.Parse(schema.Source{Type: language, Text: text}))
 }
 
 // Struct returns a struct type with one field for each type. The fields are named f0, f1 and so on.
@@ -49,11 +49,11 @@ func Struct(types ...*row.Type) *row.Type {
 }
 
 // Time parses a timestamp in the format of RFC 3339.
-func Time(text string) time.Time { return Must(time.Parse(time.RFC3339Nano, text)) }
+func Time(text string) time.Time { return literal(time.Parse(time.RFC3339Nano, text)) }
 
 func scalars() []Sample {
 	of := func(kind row.Kind) *row.Type { return &row.Type{Kind: kind} }
-	nines := Must(row.ParseDecimal(strings.Repeat("9", 38), 38, 0))
+	nines := literal(row.ParseDecimal(strings.Repeat("9", 38), 38, 0))
 	first := Time("0001-01-01T00:00:00Z")
 	samples := []Sample{
 		{of(row.Boolean), []any{true, false}},
