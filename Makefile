@@ -42,7 +42,8 @@ tagged     = $(2) -run '^($(shell grep -l '^//go:build $(1)' $(2:%=%/*_test.go) 
   cluster-secured sasl hostile sql-faults overload soak bench-micro clients client-examples docs docs-serve docs-test \
   dist dist-test vulncheck lint-workflows clean kubernetes helm-test upgrade-test store-test lake-test sql-conformance \
   ci-downloads database-test connect-test connect-java-test streams-test sql-test platform platform-long \
-  platform-soak analysts-test arm64-test kafka-tests kafka-tests-quick kafka-tests-diskless run check budgets help-all
+  platform-soak analysts-test arm64-test kafka-tests kafka-tests-quick kafka-tests-diskless run check budgets help-all \
+  race-compile
 
 # $(call list,MARK) prints the targets whose comments start with MARK.
 list = grep -hE '^[a-z0-9-]+:.*$(1) ' $(MAKEFILE_LIST) | awk -F ':.*$(1) ' '{printf "  %-20s %s\n", $$1, $$2}'
@@ -59,7 +60,7 @@ build: ### build the static binary bin/moldau
 	@sh tools/build.sh ./cmd/moldau -ldflags '$(LINKFLAGS)' -o bin/moldau
 
 test: $(if $(PACKAGES),,build) ### test every package, or those in PACKAGES
-	@$(if $(PACKAGES),,echo 'Testing every package. The first run takes about 7 minutes on two cores.')
+	@$(if $(PACKAGES),,echo 'Testing every package. The first run takes 4 to 8 minutes on two cores.')
 	$(GO) test $(or $(PACKAGES),./...)
 
 # test/affected explains how the packages are selected.
@@ -84,6 +85,10 @@ race: ## run the quick tier, or the tests in PACKAGES, with the race detector; a
 	GORACE=atexit_sleep_ms=0 $(RACETEST) -timeout 30m \
 	  $(or $(PACKAGES),$$($(GO) list ./... | grep -v -e /moldau/examples -e /test/arch))
 	$(if $(PACKAGES),,$(RACETEST) -cpu 1 ./examples/...)
+
+# CI compiles these packages ahead of time, while its other tests are waiting.
+race-compile:
+	CGO_ENABLED=1 $(GO) list -race -test -export $(PACKAGES)
 
 e2e: build ## test the binary as a process, with short runs of the crash, hostile and soak tests (needs only Go)
 	$(E2E) -timeout 20m ./test/e2e/process ./test/faults/crash ./test/faults/hostile ./test/faults/soak $(BINARY)
@@ -114,9 +119,12 @@ docs-test: build ## run the commands in the documentation, or in one PAGE, and c
 nightly: ## run every target that .ci/run leaves out, or those in TARGETS; a skipped test is a failure
 	.ci/nightly $$TARGETS
 
+# The duration of a chosen range of seeds is unknown, so it has no time limit.
+SIM_TIMEOUT ?= $(if $(NODES)$(MIRRORS)$(DISKLESS)$(DELAYS),0,10m)
+
 sim: ## simulate clusters under faults; CORES, NODES, MIRRORS, DISKLESS and DELAYS are ranges of seeds, as first:end, and STREAMS_SEEDS is a count
 	cd broker/internal/sim/cores && $(GO) test -timeout 0 -run TestSeeds -seeds $(or $(CORES),0:3000)
-	cd broker/internal/sim/nodes && $(SYNCTEST) -timeout $(if $(NODES)$(MIRRORS)$(DISKLESS)$(DELAYS),0,10m) -seeds $(or $(NODES),0:6) \
+	cd broker/internal/sim/nodes && $(SYNCTEST) -timeout $(SIM_TIMEOUT) -seeds $(or $(NODES),0:6) \
 		-mirror-seeds $(or $(MIRRORS),0:3) -diskless-seeds $(or $(DISKLESS),0:3) -delay-seeds $(or $(DELAYS),0:6)
 	$(SYNCTEST) $(call tagged,synctests,./internal/integration ./internal/connect/worker)
 	$(SYNCTEST) -timeout 0 $(call tagged,synctests,./internal/streams/instance) -seeds $(or $(STREAMS_SEEDS),6)
