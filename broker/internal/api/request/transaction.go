@@ -33,7 +33,7 @@ func (rc *Context) Connection() producerstate.Connection {
 	if rc.Conn == nil {
 		return producerstate.Connection{}
 	}
-	return producerstate.Connection{Number: rc.Conn.Number, OpenedMs: rc.Conn.OpenedAt.UnixMilli()}
+	return producerstate.NewConnection(rc.Conn.Number, rc.Conn.OpenedAt)
 }
 
 // TransactionError converts a transaction coordinator error to one that the client understands. Clients that predate

@@ -2,6 +2,7 @@ package producerstate
 
 import (
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -12,8 +13,21 @@ import (
 // Connection identifies the client connection on which a request arrived. The zero value means no connection.
 type Connection struct {
 	// Number identifies the client connection. It is positive and unique within this broker.
-	Number   int64
-	OpenedMs int64
+	Number int64
+	// OpenedMs is the Unix time at which the connection was accepted. OpenedFraction is the part of that time below a
+	// millisecond, or 0 if it is unknown.
+	OpenedMs       int64
+	OpenedFraction time.Duration
+}
+
+// NewConnection returns the connection with the given number, which was accepted at openedAt.
+func NewConnection(number int64, openedAt time.Time) Connection {
+	return Connection{number, openedAt.UnixMilli(), time.Duration(openedAt.Nanosecond()) % time.Millisecond}
+}
+
+// OpenedAfter reports whether the connection was certainly accepted after t.
+func (c Connection) OpenedAfter(t time.Time) bool {
+	return time.UnixMilli(c.OpenedMs).Add(c.OpenedFraction).After(t)
 }
 
 // Sender distinguishes a producer's current requests from delayed requests on a connection that the producer has

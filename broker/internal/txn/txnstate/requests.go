@@ -139,7 +139,7 @@ func (s *Shard) AddPartitions(now time.Time, req Request, partitions []kafka.Top
 		return rejection
 	}
 	if req.Version == V1 {
-		var sender producerstate.Sender
+		sender := txnSender{addedAt: now}
 		sender.Trust(req.Connection)
 		s.senders[req.TransactionalID] = sender
 	}
@@ -255,6 +255,10 @@ func (s *Shard) belongsToOpenTxn(now time.Time, req Request, t *Transaction) boo
 		return true
 	}
 	sender := s.senders[req.TransactionalID]
+	// A fast client can open a connection within the millisecond in which the transaction started.
+	if !sender.addedAt.IsZero() && req.Connection.OpenedAfter(sender.addedAt) {
+		return true
+	}
 	admitted := sender.Admit(req.Connection, now.UnixMilli())
 	s.senders[req.TransactionalID] = sender
 	return admitted

@@ -40,7 +40,14 @@ type Shard struct {
 	// of prepared transactions. senders tracks the connections of producers that have an open transaction in protocol
 	// version 1.
 	markers map[string]markerDelivery
-	senders map[string]producerstate.Sender
+	senders map[string]txnSender
+}
+
+// txnSender tracks the connection of a producer during one transaction.
+type txnSender struct {
+	producerstate.Sender
+	// addedAt is the time of the last AddPartitionsToTxn request. It is zero after a failover of the coordinator.
+	addedAt time.Time
 }
 
 // markerDelivery tracks the sending of a transaction's commit or abort markers. written is set once all partitions have
@@ -66,7 +73,7 @@ func NewShard(opts Options) *Shard {
 		opts:         opts,
 		transactions: map[string]*Transaction{},
 		markers:      map[string]markerDelivery{},
-		senders:      map[string]producerstate.Sender{},
+		senders:      map[string]txnSender{},
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/coordinator"
+	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
@@ -149,7 +150,7 @@ func (f *fixture) request(t *testing.T, d *datadriven.TestData, decide func(Requ
 		req.Version, req.Connection.Number = V1, int64(conn)
 	}
 	if d.HasArg("new") {
-		req.Connection.OpenedMs = f.now.UnixMilli()
+		req.Connection = producerstate.NewConnection(req.Connection.Number, f.now)
 	}
 	decision := decide(req)
 	if errors.Is(decision.Err, ErrNeedsProducerID) {
