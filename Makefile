@@ -27,10 +27,12 @@ ALL_SERVERS := $(DATABASES) $(patsubst %,$(CONNECT_SERVERS)/%/complete,mysql mon
 # Tests must not use the contexts of the user who runs them.
 export MOLDAU_CONTEXT_DIR := $(CURDIR)/bin/contexts
 unexport MOLDAU_CONTEXT
+# SKIP is a pattern of the tests to leave out, as in go test -skip.
+GOTEST    := $(GO) test $(if $(SKIP),-skip '$(SKIP)')
 # Tests of the binary have the build tag e2e and receive the binary through a flag, so their results are never cached.
-E2E       := $(GO) test -tags e2e
-SYNCTEST  := $(GO) test -tags synctests
-RACETEST  := CGO_ENABLED=1 $(GO) test -race
+E2E       := $(GOTEST) -tags e2e
+SYNCTEST  := $(GOTEST) -tags synctests
+RACETEST  := CGO_ENABLED=1 $(GOTEST) -race
 BINARY    := -binary $(CURDIR)/bin/moldau
 # $(call tagged,TAG,DIRS) expands to the arguments of go test that select only the tests that need the build tag. The
 # other tests in those directories already run in `make test`.
@@ -262,7 +264,7 @@ mixed: build $(NEEDJARS) ## run mixed clusters and migrate them in both directio
 
 compat: build $(NEEDJARS) ## compare responses with Apache Kafka's; writes docs/internals/kafka-comparison.md (needs Java 17 and Maven)
 	$(WITHJARS) $(E2E) -timeout 20m ./test/interop/compat $(BINARY) -answers $(CURDIR)/docs/internals/kafka-comparison.md
-	$(WITHJARS) $(GO) test -count 1 -timeout 20m ./broker -run 'ACLsLikeApacheKafka|AuthorizationMatrix'
+	$(WITHJARS) $(GOTEST) -count 1 -timeout 20m ./broker -run 'ACLsLikeApacheKafka|AuthorizationMatrix'
 
 scripts: build $(NEEDJARS) ## compare kafka-topics and the other scripts with the Java tools (needs Java 17 and Maven)
 	$(WITHJARS) $(E2E) -timeout 20m ./test/interop/scripts $(BINARY)

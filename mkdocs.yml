@@ -258,6 +258,7 @@ nav:
       - internals/ksqldb-comparison.md
       - internals/performance-targets.md
       - internals/performance-profile.md
+      - internals/build-time.md
       - internals/many-cores.md
       - Contributing: repository/CONTRIBUTING.md
       - Style: repository/STYLE.md

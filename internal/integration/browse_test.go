@@ -152,7 +152,7 @@ func TestQueryFiltersRecordsByKey(t *testing.T) {
 	}
 }
 
-func TestTopicComparisonGivesSameResultWithMultiplePasses(t *testing.T) {
+func TestTopicComparisonReturnsSameResultWithMultiplePasses(t *testing.T) {
 	b := moldautest.Start(t, moldautest.WithTopic("t", 3), moldautest.WithTopic("u", 1, "retention.ms=-1"))
 	c := connectBrowser(t, browse.New(0), b.Addr())
 	left, _ := numberedRecords(100, 3)

@@ -100,13 +100,14 @@ func TestRequestsAreAuthorizedWithCallersACLs(t *testing.T) {
 	root.want("GET "+recordsPath+"?key=k", 200)
 	alice.want("GET /topics", 200, "[]")
 	denied := map[string]string{
-		send:                                        "write --topic t",
-		"GET " + recordsPath + "?key=k":             "read --topic t",
-		"DELETE " + v3 + "/topics/t":                "delete --topic t",
-		"GET " + v3 + "/topics/t/configs":           "describe-configs --topic t",
-		"GET " + v3 + "/acls":                       "describe --cluster",
-		"POST " + v3 + `/topics {"topic_name":"u"}`: "create --topic u",
-		"GET " + v3 + "/consumer-groups/g/lags":     "describe --group g",
+		send: "write --topic t",
+
+		"GET " + recordsPath + "?key=k":                              "read --topic t",
+		"DELETE " + v3 + "/topics/t":                                 "delete --topic t",
+		"GET " + v3 + "/topics/t/configs":                            "describe-configs --topic t",
+		"GET " + v3 + "/acls":                                        "describe --cluster",
+		"POST " + v3 + `/topics {"topic_name":"u"}`:                  "create --topic u",
+		"GET " + v3 + "/consumer-groups/g/lags":                      "describe --group g",
 		"PUT " + v3 + `/broker-configs/log.retention.ms {"value":1}`: "alter-configs --cluster",
 		"GET " + v3 + "/topics/t/compare?with=t":                     "describe-configs --topic t",
 	}

@@ -1,7 +1,7 @@
 // Package testtier divides the tests into two tiers.
 //
-// The quick tier is what "go test ./..." runs. The full tier, which CI runs, adds slow tests and runs randomized tests
-// with more seeds. Select it with MOLDAU_TESTS=full or "make test-full".
+// The quick tier is what "make test" runs. The full tier adds slow tests and runs randomized tests with more seeds.
+// Select it with MOLDAU_TESTS=full or "make test-full".
 package testtier
 
 import (

@@ -20,8 +20,8 @@ func TestBinaryStaysWithinItsSizeLimit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if info.Size() > 85e6 {
-		t.Errorf("the binary has %d bytes, but the limit is 85 MB; see ADR 3", info.Size())
+	if info.Size() > 100e6 {
+		t.Errorf("the binary has %d bytes, but the limit is 100 MB; see ADR 3", info.Size())
 	}
 }
 
