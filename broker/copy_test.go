@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -76,6 +77,7 @@ func keepBeating(t *testing.T, n *testNode, store *memstore.Store) (stop func())
 			_ = pause.For(ctx, time.Second)
 		}
 	}()
+	synctest.Wait() // The first heartbeat must exist before the caller starts a node.
 	return stop
 }
 
