@@ -10,7 +10,7 @@ import (
 	"moldau.dev/moldau/internal/service/connect"
 )
 
-func newConnect() *cobra.Command {
+func newConnect(env *cmdline.Env) *cobra.Command {
 	var worker connect.Standalone
 	var log logFlags
 	cmd := &cobra.Command{
@@ -37,7 +37,7 @@ Connectors may use only the files in moldau.connect.allowed.paths.`,
 			return worker.Run(cmd.Context())
 		},
 	}
-	log.addFlags(cmd)
+	log.addFlags(env, cmd)
 	cmd.Flags().StringArrayVarP(&worker.Overrides, "override", "o", nil, "set `key=value` as in the file (repeatable)")
 	cmdline.Check(cmd, func([]string) error { return checkOverrides(worker.Overrides) })
 	return cmd

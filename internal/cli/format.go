@@ -105,7 +105,7 @@ A copy writes to the original's object store only with --take-over-store.
 	flags.BoolVar(&fromCopy, "from-copy", false, "give a new cluster ID to log directories from a backup or a snapshot")
 	flags.BoolVar(&takeOverStore, "take-over-store", false, "make the copy the owner of the original's object store")
 	cmdline.OnlyWith(cmd, "from-copy", "take-over-store")
-	addOverrides(cmd, &overrides)
+	addOverrides(env, cmd, &overrides)
 	adopt.addFlags(env, cmd)
 	cmdline.Excludes(cmd, "adopt", "cluster-id", "standalone", "initial-controllers", "no-initial-controllers",
 		"add-scram", "ignore-formatted", "release-version", "feature")

@@ -20,14 +20,13 @@ const logLevelVariable = "KAFKA_LOG4J_ROOT_LOGLEVEL"
 // logFlags holds the values of --log-format and --log-level.
 type logFlags struct{ format, level string }
 
-func (l *logFlags) addFlags(cmd *cobra.Command) {
+func (l *logFlags) addFlags(env *cmdline.Env, cmd *cobra.Command) {
 	cmd.Flags().StringVar(&l.format, "log-format", "text", "log `format`: text or json")
 	cmd.Flags().StringVar(&l.level, "log-level", "",
 		"log `level`: trace, debug, info, warn, error or fatal (default $"+logLevelVariable+", or info)")
-	// Registering a shell completion fails only for an unknown flag.
-	_ = cmd.RegisterFlagCompletionFunc("log-format",
+	env.CompleteFlag(cmd, "log-format",
 		cobra.FixedCompletions([]string{"text", "json"}, cobra.ShellCompDirectiveNoFileComp))
-	_ = cmd.RegisterFlagCompletionFunc("log-level", cobra.FixedCompletions(
+	env.CompleteFlag(cmd, "log-level", cobra.FixedCompletions(
 		[]string{"trace", "debug", "info", "warn", "error", "fatal"}, cobra.ShellCompDirectiveNoFileComp))
 }
 

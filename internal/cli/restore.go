@@ -79,7 +79,7 @@ them. The new cluster therefore does not write to the systems that the old one u
 	flags.Uint16Var(&brokers, "broker-count", 0,
 		"wait for this `number` of brokers before placing the partitions (default: one per configured controller)")
 	cmd.MarkFlagsMutuallyExclusive("read-only", "force")
-	node.addFlags(cmd)
+	node.addFlags(env, cmd)
 	return cmd
 }
 

@@ -86,6 +86,7 @@ func Execute(ctx context.Context, env *cmdline.Env, args []string) int {
 		// startup time by about 10%.
 		addCommands = func(root *cobra.Command, _ *cmdline.Env) { addToGroup(root, groupNode, newStart(env)) }
 	}
+	env.IsCompleting = len(args) > 0 && strings.HasPrefix(args[0], cobra.ShellCompRequestCmd)
 	root := newRoot(env, addCommands)
 	root.SetArgs(args)
 	err := classifyError(root.ExecuteContext(ctx))
@@ -159,7 +160,7 @@ The exit code is 0 on success, 1 if any operation failed, 2 for a usage error
 	root.SetOut(env.Out)
 	root.SetErr(env.Err)
 	env.AddFlags(root.PersistentFlags())
-	_ = root.RegisterFlagCompletionFunc("color",
+	env.CompleteFlag(root, "color",
 		cobra.FixedCompletions([]string{"auto", "always", "never"}, cobra.ShellCompDirectiveNoFileComp))
 	root.SetUsageFunc(printUsage)
 	root.SetFlagErrorFunc(cmdline.FlagError)

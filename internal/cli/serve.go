@@ -74,7 +74,7 @@ func addServices(root *cobra.Command, env *cmdline.Env) {
 	sql := sqlcli.New(env)
 	sql.AddCommand(newSQLServe(env))
 	addToGroup(root, groupData, sql)
-	addToGroup(root, groupNode, newConnect())
+	addToGroup(root, groupNode, newConnect(env))
 	addToGroup(root, groupNode, newConsole(env))
 	for _, d := range standaloneServices() {
 		if d.Name != service.Console {
@@ -120,8 +120,8 @@ except for the listener keys. It also accepts ssl.* and moldau.ssl.* for HTTPS.`
 	cmd.Flags().StringVar(&s.listen, "listen", address, "`host:port` to listen on")
 	cmd.Flags().BoolVar(&s.noLogin, "no-login", false,
 		"require no login: every HTTP client acts with the credentials from -X or the context")
-	log.addFlags(cmd)
-	addOverrides(cmd, &s.overrides)
+	log.addFlags(env, cmd)
+	addOverrides(env, cmd, &s.overrides)
 	cmdline.Check(cmd, func([]string) error { return s.checkOverrides() })
 	return cmd
 }

@@ -74,7 +74,7 @@ until it is safe to stop. A second signal ends that wait.`,
 	}
 	cmd.Flags().StringVar(&store, "store", "",
 		"`URL` or directory for tiered storage and backups, such as s3://BUCKET/PREFIX")
-	node.addFlags(cmd)
+	node.addFlags(env, cmd)
 	return cmd
 }
 
@@ -85,11 +85,11 @@ type nodeFlags struct {
 	log       logFlags
 }
 
-func (f *nodeFlags) addFlags(cmd *cobra.Command) {
+func (f *nodeFlags) addFlags(env *cmdline.Env, cmd *cobra.Command) {
 	cmd.Flags().Uint16Var(&f.port, "port", defaultPort,
 		"client `port`; also shifts the controller and HTTP ports, and stores data in ./moldau-data-PORT")
-	f.log.addFlags(cmd)
-	addOverrides(cmd, &f.overrides)
+	f.log.addFlags(env, cmd)
+	addOverrides(env, cmd, &f.overrides)
 }
 
 // run runs a node with the configuration file in args, if there is one. settings holds the overrides that stand for the
@@ -172,10 +172,9 @@ func replaceLogWithSummary(
 }
 
 // addOverrides adds the flag -o, --override to a command that reads a node's configuration.
-func addOverrides(cmd *cobra.Command, overrides *[]string) {
+func addOverrides(env *cmdline.Env, cmd *cobra.Command, overrides *[]string) {
 	cmd.Flags().StringArrayVarP(overrides, "override", "o", nil, "set `key=value` as in server.properties (repeatable)")
-	// Registering a shell completion fails only for an unknown flag.
-	_ = cmd.RegisterFlagCompletionFunc("override",
+	env.CompleteFlag(cmd, "override",
 		func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 			return cmdline.CompleteKeys(slices.Concat(config.BrokerKeys().Keys(), config.MoldauKeys().Keys()), "="),
 				cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace

@@ -5,9 +5,11 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
+	"weak"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -369,5 +371,14 @@ func TestSuggestedCommandsNameTheCluster(t *testing.T) {
 		if out, _ := test.sh.run(t, test.line); !strings.Contains(out, test.want) {
 			t.Errorf("%v moldau %s:\n%swant %s", test.sh, test.line, out, test.want)
 		}
+	}
+}
+
+// These tests run thousands of commands in one process, which must fit into the memory of a small machine.
+func TestCommandTreeIsFreed(t *testing.T) {
+	root := weak.Make(newTree())
+	runtime.GC()
+	if root.Value() != nil {
+		t.Error("a global variable refers to the commands: register completions only with Env.CompleteFlag")
 	}
 }

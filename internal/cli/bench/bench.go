@@ -92,9 +92,8 @@ func newSession(env *cmdline.Env, cmd *cobra.Command) *session {
 	f.IntSliceVar(&s.pids, "pid", nil,
 		"process `IDs` of the brokers, to measure CPU (default: local processes on the brokers' ports)")
 	f.IntSliceVar(&s.againstPIDs, "against-pid", nil, "process `IDs` of the second cluster's brokers")
-	// Registering a shell completion fails only for an unknown flag.
-	_ = cmd.RegisterFlagCompletionFunc("topic", s.connection.CompleteTopics)
-	_ = cmd.RegisterFlagCompletionFunc("against", cobra.NoFileCompletions)
+	env.CompleteFlag(cmd, "topic", s.connection.CompleteTopics)
+	env.CompleteFlag(cmd, "against", cobra.NoFileCompletions)
 	return s
 }
 

@@ -32,7 +32,7 @@ every record that had to wait for it.`,
 	flags.Var(&recordSize, "record-size", "`size` of a record's value")
 	flags.Var(&batchSize, "batch-size", "maximum `size` of a batch")
 	flags.StringVar(&acks, "acks", "all", "required `acks`: all (in-sync replicas) or 1 (the leader)")
-	_ = cmd.RegisterFlagCompletionFunc("acks",
+	env.CompleteFlag(cmd, "acks",
 		cobra.FixedCompletions([]string{"all", "1"}, cobra.ShellCompDirectiveNoFileComp))
 	s.addMaxBytesFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {

@@ -46,7 +46,7 @@ several Produce requests in flight.`,
 	cmd.Flags().IntVar(&f.options.BatchesPerRequest, "batches-per-request", 1,
 		"how many partitions one request writes to")
 	cmd.Flags().StringVarP(&f.codec, "compression", "z", "none", "`codec`: none, gzip, snappy, lz4 or zstd")
-	_ = cmd.RegisterFlagCompletionFunc("compression",
+	env.CompleteFlag(cmd, "compression",
 		cobra.FixedCompletions([]string{"none", "gzip", "snappy", "lz4", "zstd"}, cobra.ShellCompDirectiveNoFileComp))
 	cmd.RunE = f.runE(loadgen.ScenarioProduce)
 	return cmd
@@ -78,7 +78,7 @@ func (f *produceFlags) addCommonFlags(cmd *cobra.Command, connections, inFlight 
 	flags.IntVar(&f.options.InFlight, "in-flight", inFlight, "maximum number of in-flight requests per connection")
 	flags.Var(&f.recordSize, "record-size", "`size` of a record's value")
 	flags.StringVar(&f.acks, "acks", "all", "required `acks`: all (in-sync replicas), 1 (the leader) or 0 (none)")
-	_ = cmd.RegisterFlagCompletionFunc("acks",
+	f.env.CompleteFlag(cmd, "acks",
 		cobra.FixedCompletions([]string{"all", "1", "0"}, cobra.ShellCompDirectiveNoFileComp))
 	flags.Float64Var(&f.options.Rate, "rate", 0, "`records` per second, across all connections (default: unlimited)")
 	flags.DurationVar(&f.transaction, "transaction", 0, "write in transactions of this length; 0s commits each request")

@@ -37,8 +37,10 @@ func MainInProcess(m *testing.M) {
 	}
 	time.Local = time.UTC // Use UTC for in-process commands, to match the TZ=UTC that child processes get.
 	testtier.RaiseParallelism()
-	// Collect garbage less often, because the commands allocate a lot and the live heap is small.
+	// Collect garbage less often, because the commands allocate a lot and the live heap is small. The limit applies
+	// while the heap ballast of a benchmark command makes it look large.
 	debug.SetGCPercent(400)
+	debug.SetMemoryLimit(768 << 20)
 	// Do not use testscript.Main, because the moldau command that it registers would hide the in-process command that
 	// Run registers.
 	code, err := runWithMoldauInPath(m)

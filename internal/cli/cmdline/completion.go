@@ -96,8 +96,13 @@ func (c *Connection) complete(
 	return names, cobra.ShellCompDirectiveNoFileComp
 }
 
-// CompleteFlag registers the shell completion of a flag that has already been added to cmd.
+// CompleteFlag registers the shell completion of a flag that has already been added to cmd. It does nothing unless
+// e.IsCompleting is set, because cobra keeps each completion in a global map. A process that runs many commands would
+// otherwise never free their command trees.
 func (e *Env) CompleteFlag(cmd *cobra.Command, name string, complete cobra.CompletionFunc) {
+	if !e.IsCompleting {
+		return
+	}
 	// Registering a shell completion fails only if the flag does not exist.
 	_ = cmd.RegisterFlagCompletionFunc(name, complete)
 }

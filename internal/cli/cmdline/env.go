@@ -22,6 +22,8 @@ type Env struct {
 	Getenv func(string) string
 	// Now returns the current time.
 	Now func() time.Time
+	// IsCompleting is true if a shell has asked for the completions of a command line.
+	IsCompleting bool
 
 	color colorMode
 	// root is the root command, and conn is the connection of the running command. Suggest needs both. They are set

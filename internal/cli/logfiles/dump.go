@@ -43,8 +43,7 @@ Corrupt data is reported at its position, and the exit code is then 1.`,
 		"the directory name; \"-\" disables decoding")
 	flags.BoolVar(&o.Secrets, "secrets", false, "show the passwords and credentials in the cluster metadata")
 	cmdline.OnlyWith(cmd, "records", "topic", "secrets")
-	// Registering the shell completion cannot fail, because the flag --type exists.
-	_ = cmd.RegisterFlagCompletionFunc("type", cobra.FixedCompletions(kindNames(), cobra.ShellCompDirectiveNoFileComp))
+	env.CompleteFlag(cmd, "type", cobra.FixedCompletions(kindNames(), cobra.ShellCompDirectiveNoFileComp))
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if kind != "" {
 			k, err := offline.ParseKind(kind)

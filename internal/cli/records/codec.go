@@ -76,7 +76,7 @@ func newCodec(
 	names := fmt.Sprintf("%s, %s, %s", serde.EncodingAuto, serde.EncodingNames(), serde.EncodingSchema)
 	cmd.Flags().Var(&c.key, "key-as", "`encoding` "+keys+": "+names)
 	cmd.Flags().Var(&c.value, "value-as", "`encoding` "+values+", as for --key-as")
-	completeEncodings(cmd, names, "key-as", "value-as")
+	completeEncodings(env, cmd, names, "key-as", "value-as")
 	used := func([]string) bool { return c.key.mayUseRegistry() || c.value.mayUseRegistry() }
 	cmdline.OnlyIf(cmd, used, "with these encodings of the key and the value", "registry")
 	return c

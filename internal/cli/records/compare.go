@@ -49,7 +49,7 @@ without a key are only counted. The exit code is 1 if any key differs.`,
 	cmd.Flags().Var(&c.keyAs, "key-as", "`encoding` to print keys in: "+serde.EncodingNames())
 	cmd.Flags().IntVarP(&c.limit, "number", "n", 20, "list at most this `number` of keys")
 	cmdline.OnlyIf(cmd, func([]string) bool { return !c.output.JSON() }, "on JSON output", "key-as")
-	completeEncodings(cmd, serde.EncodingNames(), "key-as")
+	completeEncodings(env, cmd, serde.EncodingNames(), "key-as")
 	return cmd
 }
 

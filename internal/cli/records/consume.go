@@ -119,16 +119,15 @@ __share_group_state are decoded to JSON, unless you pass --value-as raw.`,
 	flags.BoolVarP(&c.quiet, "quiet", "q", false, "do not print notes or the summary")
 	cmdline.AllowEmpty(flags, "key")
 	cmdline.OnlyWith(cmd, "group", "group-protocol")
-	// Registering a shell completion fails only for an unknown flag.
-	_ = cmd.RegisterFlagCompletionFunc("group",
+	env.CompleteFlag(cmd, "group",
 		func(cmd *cobra.Command, _ []string, toComplete string) ([]string, cobra.ShellCompDirective) {
 			return c.conn.CompleteGroups(cmd, nil, toComplete)
 		})
-	_ = cmd.RegisterFlagCompletionFunc("from",
+	env.CompleteFlag(cmd, "from",
 		cobra.FixedCompletions([]string{"start", "end", "-10", "10m", "1h"}, cobra.ShellCompDirectiveNoFileComp))
-	_ = cmd.RegisterFlagCompletionFunc("to",
+	env.CompleteFlag(cmd, "to",
 		cobra.FixedCompletions([]string{"end"}, cobra.ShellCompDirectiveNoFileComp))
-	_ = cmd.RegisterFlagCompletionFunc("isolation",
+	env.CompleteFlag(cmd, "isolation",
 		cobra.FixedCompletions([]string{"read_uncommitted", "read_committed"}, cobra.ShellCompDirectiveNoFileComp))
 	env.CompleteFlag(cmd, "group-protocol",
 		cobra.FixedCompletions([]string{classicProtocol, consumerProtocol}, cobra.ShellCompDirectiveNoFileComp))

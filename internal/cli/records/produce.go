@@ -143,12 +143,11 @@ read_committed see all records, or none after a failure or an interrupt.`,
 	flags.BoolVarP(&c.quiet, "quiet", "q", false, "do not print progress or the summary")
 	c.schedule.addFlags(cmd)
 	c.addRules(cmd)
-	// Registering a shell completion fails only for an unknown flag.
-	_ = cmd.RegisterFlagCompletionFunc("input",
+	env.CompleteFlag(cmd, "input",
 		cobra.FixedCompletions([]string{"lines", "json", "whole"}, cobra.ShellCompDirectiveNoFileComp))
-	_ = cmd.RegisterFlagCompletionFunc("compression",
+	env.CompleteFlag(cmd, "compression",
 		cobra.FixedCompletions([]string{"none", "gzip", "snappy", "lz4", "zstd"}, cobra.ShellCompDirectiveNoFileComp))
-	_ = cmd.RegisterFlagCompletionFunc("acks",
+	env.CompleteFlag(cmd, "acks",
 		cobra.FixedCompletions([]string{"all", "1", "0"}, cobra.ShellCompDirectiveNoFileComp))
 	cmd.ValidArgsFunction = func(
 		cmd *cobra.Command, args []string, toComplete string,
@@ -177,9 +176,9 @@ func (c *produceCommand) addRules(cmd *cobra.Command) {
 	cmdline.Excludes(cmd, "tombstone", "value-as")
 }
 
-func completeEncodings(cmd *cobra.Command, names string, flags ...string) {
+func completeEncodings(env *cmdline.Env, cmd *cobra.Command, names string, flags ...string) {
 	for _, flag := range flags {
-		_ = cmd.RegisterFlagCompletionFunc(flag,
+		env.CompleteFlag(cmd, flag,
 			cobra.FixedCompletions(strings.Split(names, ", "), cobra.ShellCompDirectiveNoFileComp))
 	}
 }
