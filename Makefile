@@ -128,7 +128,7 @@ sim: ## simulate clusters under faults; CORES, NODES, MIRRORS, DISKLESS and DELA
 	cd broker/internal/sim/cores && $(GO) test -timeout 0 -run TestSeeds -seeds $(or $(CORES),0:3000)
 	cd broker/internal/sim/nodes && $(SYNCTEST) -timeout $(SIM_TIMEOUT) -seeds $(or $(NODES),0:6) \
 		-mirror-seeds $(or $(MIRRORS),0:3) -diskless-seeds $(or $(DISKLESS),0:3) -delay-seeds $(or $(DELAYS),0:6)
-	$(SYNCTEST) $(call tagged,synctests,./internal/integration ./internal/connect/worker)
+	$(SYNCTEST) -timeout $(SIM_TIMEOUT) $(call tagged,synctests,./internal/integration ./internal/connect/worker)
 	$(SYNCTEST) -timeout 0 $(call tagged,synctests,./internal/streams/instance) -seeds $(or $(STREAMS_SEEDS),6)
 
 sim-large: ## simulate 1,000 brokers through the loss of a rack and a full outage; LARGE is a range of seeds
