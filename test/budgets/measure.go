@@ -70,7 +70,9 @@ func measureNode(ctx context.Context, dir string) (map[string]float64, error) {
 }
 
 func measureBuild(ctx context.Context, dir string) (map[string]float64, error) {
-	old, err := runInClone(ctx, dir+"/old", dir+"/old-cache", baseline, "go build ./cmd/moldau", "go test ./...")
+	// The baseline has flaky tests. A failure can only make it cheaper, so the ratio is then an upper bound.
+	old, err := runInClone(ctx, dir+"/old", dir+"/old-cache", baseline,
+		"go build ./cmd/moldau", "go test ./... || true")
 	if err != nil {
 		return nil, err
 	}
@@ -87,7 +89,8 @@ func measureBuild(ctx context.Context, dir string) (map[string]float64, error) {
 func measureCI(ctx context.Context, dir string) (map[string]float64, error) {
 	values := map[string]float64{}
 	for _, key := range []string{"ci-cold", "ci-warm"} {
-		costs, err := runInClone(ctx, dir+"/"+key, dir+"/cache", "HEAD", ".ci/run")
+		// CI tests a new commit, so it cannot count on the results of earlier tests.
+		costs, err := runInClone(ctx, dir+"/"+key, dir+"/cache", "HEAD", "go clean -testcache && .ci/run")
 		if err != nil {
 			return nil, err
 		}
