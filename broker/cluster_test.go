@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -268,11 +269,12 @@ func TestControllersJoinARunningCluster(t *testing.T) {
 	c.start(0)
 	c.start(1, 2)
 	must.Eventually(t, "the quorum has three voters", func() bool {
-		return len(c.nodes[0].controller.quorum.Voters()) == 3 && c.nodes[0].controller.quorum.IsActive()
+		return !slices.ContainsFunc(c.nodes, func(n *testNode) bool { return len(n.controller.quorum.Voters()) != 3 })
 	})
-	first := c.nodes[0]
-	c.nodes[0] = nil
-	first.stopAbruptly()
+	i := c.awaitActiveController()
+	active := c.nodes[i]
+	c.nodes[i] = nil
+	active.stopAbruptly()
 	c.awaitActiveController()
 	createTopic(t, c.client(), "after", 1, 1, nil)
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -168,12 +169,14 @@ func TestDisklessFetchWaitsForItsMinimumOfRecords(t *testing.T) {
 	testZoned(t, "a", func(t *testing.T, c *zonedCluster) {
 		c.place([]int32{1})
 		producer := dialVirtualNode(c.nodes[0], "")
-		go func() {
+		var producing sync.WaitGroup
+		defer producing.Wait()
+		producing.Go(func() {
 			for i := range int32(5) {
 				time.Sleep(300 * time.Millisecond)
 				producer.sendSequenced(i)
 			}
-		}()
+		})
 		want := 5 * len(sequenced(0).Topics[0].Partitions[0].Records)
 		if got := must.Get(dialVirtualNode(c.nodes[0], "").fetchEvents(0, int32(want)))(t); len(got) != want {
 			t.Errorf("%d bytes, want %d", len(got), want)

@@ -187,8 +187,8 @@ func TestPprofSamplesLocksOnlyDuringARequest(t *testing.T) {
 	defer requests.Wait()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+	req := must.Get(http.NewRequestWithContext(ctx, http.MethodGet, url+"mutex?seconds=200", nil))(t)
 	requests.Go(func() {
-		req := must.Get(http.NewRequestWithContext(ctx, http.MethodGet, url+"mutex?seconds=200", nil))(t)
 		if resp, err := http.DefaultClient.Do(req); err == nil {
 			_ = resp.Body.Close()
 		}

@@ -450,9 +450,7 @@ func TestGroupLagIncludesPartitionsOnOtherBrokers(t *testing.T) {
 	c.start(0, 1, 2)
 	cl := c.client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	admin, offsets := kadm.NewClient(cl), kadm.Offsets{}
-	if _, err := admin.CreateTopic(t.Context(), 3, 1, nil, "t"); err != nil {
-		t.Fatal(err)
-	}
+	createTopic(t, cl, "t", 3, 1, nil)
 	for p := range int32(3) {
 		for hours := range time.Duration(3) {
 			err := cl.ProduceSync(t.Context(), &kgo.Record{

@@ -399,12 +399,15 @@ func TestPromotionWaitsForProducers(t *testing.T) {
 		}
 		sent <- n
 	}()
-	report := must.Get(standby.admin.PromoteMirror(ctx, admin.StopMirrorRequest{Selection: east, DryRun: true}))(t)
-	if got := fmt.Sprint(report.Readiness.Waiting); !strings.Contains(got, "still receives records") {
-		t.Errorf("the promotion waits for %s", got)
-	}
+	must.Eventually(t, "the promotion waits for the producer", func() error {
+		report := must.Get(standby.admin.PromoteMirror(ctx, admin.StopMirrorRequest{Selection: east, DryRun: true}))(t)
+		if got := fmt.Sprint(report.Readiness.Waiting); !strings.Contains(got, "still receives records") {
+			return fmt.Errorf("it waits for %s", got)
+		}
+		return nil
+	})
 	stop()
-	report = must.Get(standby.admin.PromoteMirror(t.Context(), admin.StopMirrorRequest{Selection: east}))(t)
+	report := must.Get(standby.admin.PromoteMirror(t.Context(), admin.StopMirrorRequest{Selection: east}))(t)
 	if got, want := report.Topics[0].Partitions[0].End, int64(<-sent); got != want {
 		t.Errorf("promoted at offset %d, want %d", got, want)
 	}

@@ -82,7 +82,7 @@ func (c *rawClient) produceBatch(topic string, partition int32, batch []byte) er
 	t.Partitions = append(t.Partitions, p)
 	req := kmsg.NewPtrProduceRequest()
 	req.Acks = -1
-	req.TimeoutMillis = 5000
+	req.TimeoutMillis = int32(must.Timeout.Milliseconds())
 	req.Topics = append(req.Topics, t)
 	resp := sendRequest[*kmsg.ProduceResponse](c, req)
 	return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)

@@ -55,7 +55,7 @@ func (n *testNode) reportTable(topic string, p source.Progress) {
 // wantHeldFrom applies retention to a topic that fillHeldTopic has filled, and checks the log start offset.
 func (n *testNode) wantHeldFrom(topic string, want kafka.Offset, step string) {
 	n.t.Helper()
-	must.Within(n.t, 30*time.Second, "all records are committed", func() bool {
+	must.Eventually(n.t, "all records are committed", func() bool {
 		return n.firstLog(topic).HighWatermark() == 50
 	})
 	log := n.firstLog(topic)
@@ -80,7 +80,7 @@ func TestTableHoldsBackRetentionOnEveryReplica(t *testing.T) {
 			kadm.AlterPartitionAssignmentsReq{"events": {0: brokers}})
 		must.OK(t, cmp.Or(err, result.Error()))
 		for _, n := range c.nodes {
-			must.Within(t, 30*time.Second, "the reassignment is complete", func() bool {
+			must.Eventually(t, "the reassignment is complete", func() bool {
 				_, hasLog := n.broker.logs.Log(eventsPartition)
 				p, id := n.broker.replicas.Image().Partition(eventsPartition), n.shared.nodeID()
 				return len(p.Replicas) == len(brokers) && hasLog == p.HasReplica(id) &&
@@ -96,7 +96,7 @@ func TestTableHoldsBackRetentionOnEveryReplica(t *testing.T) {
 	second.wantHeldFrom("events", 0, "a follower without a report")
 	first.reportTable("events", tableUpTo(15))
 	first.wantHeldFrom("events", 10, "the leader")
-	must.Within(t, 30*time.Second, "the follower has the leader's log start offset", func() bool {
+	must.Eventually(t, "the follower has the leader's log start offset", func() bool {
 		return second.firstLog("events").LogStartOffset() == 10
 	})
 
@@ -119,7 +119,7 @@ func TestTableHoldsBackRetentionAfterRestartMoveAndRebuild(t *testing.T) {
 	n.wantHeldFrom(moved.Topic, 10, "after a restart")
 	n.alterLogDir("/b", nil)
 	n.awaitReplicaInDirs("/b")
-	must.Within(t, 30*time.Second, "the replica uses the new log", func() bool {
+	must.Eventually(t, "the replica uses the new log", func() bool {
 		r, err := n.broker.replicas.Replica(moved)
 		return err == nil && r.Log() == n.firstLog(moved.Topic)
 	})
@@ -130,7 +130,7 @@ func TestTableHoldsBackRetentionAfterRestartMoveAndRebuild(t *testing.T) {
 	setRetention := func(bytes int64) {
 		t.Helper()
 		must.OK(t, n.alterTopic(moved.Topic, "retention.bytes", fmt.Sprint(bytes)))
-		must.Within(t, 30*time.Second, "the log has the new retention", func() bool {
+		must.Eventually(t, "the log has the new retention", func() bool {
 			return n.firstLog(moved.Topic).Config().RetentionBytes == bytes
 		})
 	}

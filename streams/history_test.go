@@ -287,7 +287,7 @@ func TestTaskStaysStoppedIfItsStateDoesNotMatchItsOffsets(t *testing.T) {
 	t.Parallel()
 	for problem, damage := range map[string]func(b lossyBroker, earlier kadm.Offsets){
 		"no committed offsets": func(b lossyBroker, _ kadm.Offsets) {
-			must.Get(kadm.NewClient(b.Client()).DeleteGroup(b.t.Context(), "app"))(t)
+			must.Get(kadm.NewClient(b.Client()).DeleteGroup(b.t.Context(), "app"))(b.t)
 		},
 		"offsets are older": func(b lossyBroker, earlier kadm.Offsets) {
 			must.OK(b.t, kadm.NewClient(b.Client()).CommitAllOffsets(b.t.Context(), "app", earlier))

@@ -125,7 +125,11 @@ func TestMissingEpochIsNoLossIfCompactionExplainsIt(t *testing.T) {
 		offsets := b.committed()
 		committed := offsets["events"][0]
 		offset, marks := task.Offset{Next: committed.At, Metadata: committed.Metadata}.CutMarks()
-		mark := marks[slices.IndexFunc(marks, func(m task.Mark) bool { return m.HasName("events") && m.Offset == 2 })]
+		i := slices.IndexFunc(marks, func(m task.Mark) bool { return m.HasName("events") && m.Offset == 2 })
+		if i < 0 {
+			t.Fatalf("the marks %v lack offset 2 of the input", marks)
+		}
+		mark := marks[i]
 		mark.Epoch = 1
 		committed.Metadata = offset.WithMarks(mark).Metadata
 		offsets["events"][0] = committed
@@ -327,7 +331,7 @@ func TestLossInAWideRepartitionTopicKeepsTheTaskStopped(t *testing.T) {
 		b.Records("out", 1)
 		r.stop()
 		everyThird := []kadm.AlterConfig{{Name: "flush.messages", Value: new("3")}}
-		must.Get(kadm.NewClient(b.Client()).AlterTopicConfigs(b.t.Context(), everyThird, repartition))(t)
+		must.Get(kadm.NewClient(b.Client()).AlterTopicConfigs(b.t.Context(), everyThird, repartition))(b.t)
 		b.Restart()
 		r = start(b.t, b.Broker, moving(partitions), config)
 		produce(b.t, b.Broker, records[0])
@@ -361,7 +365,7 @@ func TestTaskStopsIfItsRepartitionTopicWasDeleted(t *testing.T) {
 			r.stop()
 		}
 		run(1)
-		must.Get(kadm.NewClient(b.Client()).DeleteTopic(b.t.Context(), repartition))(t)
+		must.Get(kadm.NewClient(b.Client()).DeleteTopic(b.t.Context(), repartition))(b.t)
 		start(b.t, b.Broker, moving(1), config).wantFailure(repartition + " was re-created")
 		config.AllowStateLoss = true
 		run(2)
@@ -377,7 +381,7 @@ func TestApplicationThatHasOnlyWaitedForItsInputNeedsNoGroup(t *testing.T) {
 			time.Sleep(5 * time.Second) // The instance joins in virtual time.
 			return r
 		}
-		deleteGroup := func() { must.Get(kadm.NewClient(b.Client()).DeleteGroup(b.t.Context(), "app"))(t) }
+		deleteGroup := func() { must.Get(kadm.NewClient(b.Client()).DeleteGroup(b.t.Context(), "app"))(b.t) }
 		wait().stop()
 		deleteGroup()
 		r := wait()
@@ -394,7 +398,7 @@ func TestApplicationWithoutStateStaysStoppedAfterItsOffsetsAreLost(t *testing.T)
 	inVirtualTime(t, func(b lossyBroker, config streams.Config) {
 		b.Produce("events", "1")
 		b.increment(config, "2")
-		must.Get(kadm.NewClient(b.Client()).DeleteGroup(b.t.Context(), "app"))(t)
+		must.Get(kadm.NewClient(b.Client()).DeleteGroup(b.t.Context(), "app"))(b.t)
 		for range 2 {
 			start(b.t, b.Broker, incrementing(strconv.Atoi), config).wantFailure("no committed offsets")
 		}
@@ -417,7 +421,7 @@ func TestStartAtEndSkipsNothingAfterTheFirstStart(t *testing.T) {
 		produce(b.t, b.Broker, record("events", "a", "10"))
 		b.increment(config, "3", "11")
 
-		must.Get(kadm.NewClient(b.Client()).UpdatePartitions(b.t.Context(), 2, "events"))(t)
+		must.Get(kadm.NewClient(b.Client()).UpdatePartitions(b.t.Context(), 2, "events"))(b.t)
 		added := &kgo.Record{Topic: "events", Partition: 1, Value: []byte("20")}
 		cl := b.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
 		must.OK(b.t, cl.ProduceSync(b.t.Context(), added).FirstErr())
@@ -437,7 +441,7 @@ func TestStoreMustNotReturnWithOutdatedEntries(t *testing.T) {
 
 		_, err := tryStart(b.t, b.Broker, extended.Topology, config)
 		wantError(b.t, err, "app-more-changelog remains from an earlier version")
-		must.Get(kadm.NewClient(b.Client()).DeleteTopic(b.t.Context(), "app-more-changelog"))(t)
+		must.Get(kadm.NewClient(b.Client()).DeleteTopic(b.t.Context(), "app-more-changelog"))(b.t)
 		extended.countAndStop(b, config, "a", 4)
 	}, "events")
 }
@@ -459,8 +463,8 @@ func TestWindowsThatTheBrokerMayHaveDeletedAreReported(t *testing.T) {
 				}
 				run(1)
 				ctx, policy := b.t.Context(), []kadm.AlterConfig{{Name: "cleanup.policy", Value: new("compact,delete")}}
-				must.Get(admin.AlterTopicConfigs(ctx, policy, changelog))(t)
-				must.Get(admin.DeleteRecords(ctx, must.Get(admin.ListEndOffsets(ctx, changelog))(t).Offsets()))(t)
+				must.Get(admin.AlterTopicConfigs(ctx, policy, changelog))(b.t)
+				must.Get(admin.DeleteRecords(ctx, must.Get(admin.ListEndOffsets(ctx, changelog))(b.t).Offsets()))(b.t)
 				if got := run(2).hasLogged("may lack open windows"); got != isReported {
 					b.t.Errorf("the log reports missing windows: %v", got)
 				}

@@ -134,7 +134,7 @@ func TestSortBufferGrowsWithItsInput(t *testing.T) {
 		b.WantRecords("out", "1")
 
 		denial := b.Inject(moldautest.Fault{Error: "TOPIC_AUTHORIZATION_FAILED", Skip: 1}, "CreatePartitions")
-		must.Get(kadm.NewClient(b.Client()).UpdatePartitions(b.t.Context(), 2, "in"))(t)
+		must.Get(kadm.NewClient(b.Client()).UpdatePartitions(b.t.Context(), 2, "in"))(b.t)
 		r.wantFailure("give topic app-in-sort-buffer-changelog 2 partitions")
 		denial.Remove()
 
@@ -176,7 +176,7 @@ func TestWaitingRecordsAreNotAbandonedSilently(t *testing.T) {
 		if !r.hasLogged("Records remain in a sort buffer") {
 			b.t.Error("the instance has stopped without a warning")
 		}
-		if notes := must.Get(applications.PlanReset(b.t.Context(), "app", nil))(t).Notes; !isNoted(notes) {
+		if notes := must.Get(applications.PlanReset(b.t.Context(), "app", nil))(b.t).Notes; !isNoted(notes) {
 			b.t.Errorf("the reset of the topology has the notes %q", notes)
 		}
 
@@ -201,7 +201,7 @@ func TestSortedRecordSurvivesAFailedCommitWithoutTransactions(t *testing.T) {
 		}
 		limitChangelog := func(size string) {
 			limit := []kadm.AlterConfig{{Name: "max.message.bytes", Value: &size}}
-			must.Get(kadm.NewClient(b.Client()).AlterTopicConfigs(b.t.Context(), limit, "app-text-changelog"))(t)
+			must.Get(kadm.NewClient(b.Client()).AlterTopicConfigs(b.t.Context(), limit, "app-text-changelog"))(b.t)
 		}
 		r := run()
 		produce(b.t, b.Broker, record("in", "k", "a"))

@@ -120,7 +120,7 @@ func callHTTP(t *testing.T, method, url, body string) []byte {
 	// Send the Avro content type for all schema formats. Only the REST proxy's v2 API checks the header, and it
 	// determines the actual format from the schema ID.
 	req.Header.Set("Content-Type", "application/vnd.kafka.avro.v2+json")
-	resp, err := http.DefaultClient.Do(req)
+	resp, err := servicetest.Client.Do(req)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -157,7 +157,7 @@ func TestConsoleKeepsClustersApart(t *testing.T) {
 		<-exited
 	}()
 	jar, _ := cookiejar.New(nil)
-	browser := &http.Client{Jar: jar}
+	browser := &http.Client{Transport: servicetest.Client.Transport, Jar: jar}
 	must.Eventually(t, "the console listens", func() bool {
 		resp, err := browser.Get("http://" + address + "/healthz")
 		return err == nil && resp.Body.Close() == nil

@@ -25,7 +25,6 @@ import (
 // whoAmI stands in for a Connect worker. It responds with the cluster ID, the principal and the request's body.
 // A DELETE request makes it reject that request's login token from then on, as a restarted node does.
 type whoAmI struct {
-	t         *testing.T
 	host      *service.Host
 	forgotten sync.Map
 }
@@ -41,9 +40,10 @@ func (s *whoAmI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodDelete {
 		s.forgotten.Store(login, true)
 	}
+	body, _ := io.ReadAll(r.Body) // The client notices an incomplete echo.
 	service.WriteJSON(w, http.StatusOK, map[string]string{
 		"kafka_cluster_id": s.host.Node.ClusterID,
-		"echo":             service.IdentityOf(r).Principal + " " + string(must.Get(io.ReadAll(r.Body))(s.t)),
+		"echo":             service.IdentityOf(r).Principal + " " + string(body),
 	})
 }
 
@@ -54,12 +54,12 @@ func envWith(variables map[string]string) *cmdline.Env {
 	return env
 }
 
-func whoAmIServices(t *testing.T) service.Services {
+func whoAmIServices() service.Services {
 	return service.Services{servicetest.Stub(service.Connect, func(h *service.Host) (service.Handler, error) {
 		if h.Node.ID == 1 {
 			return service.Disabled("use another node"), nil
 		}
-		return &whoAmI{t: t, host: h}, nil
+		return &whoAmI{host: h}, nil
 	})}
 }
 
@@ -79,7 +79,7 @@ func TestOwnerOfCertificateFindsServiceAndStaysLoggedIn(t *testing.T) {
 	t.Parallel()
 	ca, web := servicetest.NewCA(t), servicetest.NewCA(t).Stores("web")
 	// Only the main port is open. Its certificate is from another CA, and it asks for no client certificate.
-	nodes := servicetest.Start(t, whoAmIServices(t), 3, append(ca.MutualTLS(), "moldau.connect.listener=",
+	nodes := servicetest.Start(t, whoAmIServices(), 3, append(ca.MutualTLS(), "moldau.connect.listener=",
 		"listener.name.http.ssl.client.auth=none",
 		"listener.name.http.ssl.keystore.key="+web["ssl.keystore.key"],
 		"listener.name.http.ssl.keystore.certificate.chain="+web["ssl.keystore.certificate.chain"])...)
@@ -109,7 +109,7 @@ func TestSearchReportsTheCauseFirst(t *testing.T) {
 		"/connect: use another node":                     nil,
 		"node 1 does not serve it to this machine: set ": {"moldau.console.enable=false"},
 	} {
-		node := servicetest.Start(t, whoAmIServices(t), 1, append(settings, "moldau.connect.listener=")...)[0]
+		node := servicetest.Start(t, whoAmIServices(), 1, append(settings, "moldau.connect.listener=")...)[0]
 		err := workerFor(t, node.Kafka, nil).Send(t.Context(), http.MethodGet, "/", nil, nil)
 		if lines := strings.Split(fmt.Sprint(err), "\n"); len(lines) < 2 || !strings.Contains(lines[1], want) {
 			t.Errorf("got %v, want the cause %q", err, want)

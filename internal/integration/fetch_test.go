@@ -316,9 +316,9 @@ func TestDecoderCountsTheMemoryOfHeaders(t *testing.T) {
 			r := &kgo.Record{Topic: "t", Headers: make([]kgo.RecordHeader, 20_000)}
 			f.check(cl.ProduceSync(f.t.Context(), r).First())
 		}
-		topic := must.Get(fetch.Lookup(f.t.Context(), cl, "t", retryForever))(t)
+		topic := must.Get(fetch.Lookup(f.t.Context(), cl, "t", retryForever))(f.t)
 		cursor := topic.Cursor(0, fetch.Position{}, 1<<20)
-		result := must.Get(fetch.Request{}.Send(f.t.Context(), cl.Broker(1), cursor))(t)[0]
+		result := must.Get(fetch.Request{}.Send(f.t.Context(), cl.Broker(1), cursor))(f.t)[0]
 		chunk, err := (&fetch.Decoder{MaxBatchSize: 1_000_000}).Decode(result, fetch.NoEnd)
 		if err != nil || len(chunk.Records) != 2 {
 			f.t.Errorf("got %d records and the error %v, want the 2 that spend the budget", len(chunk.Records), err)
@@ -460,9 +460,9 @@ func TestSendServesOnlyTheLastCursorOfAPartition(t *testing.T) {
 	withFetchFixture(t, 1, nil, func(f *fetchFixture) {
 		f.write("abz")
 		cl := f.Client()
-		topic := must.Get(fetch.Lookup(f.t.Context(), cl, "t", retryForever))(t)
+		topic := must.Get(fetch.Lookup(f.t.Context(), cl, "t", retryForever))(f.t)
 		results := must.Get(fetch.Request{}.Send(f.t.Context(), cl.Broker(1),
-			topic.Cursor(0, fetch.Position{Offset: 0}, 1<<20), topic.Cursor(0, fetch.Position{Offset: 2}, 1<<20)))(t)
+			topic.Cursor(0, fetch.Position{Offset: 0}, 1<<20), topic.Cursor(0, fetch.Position{Offset: 2}, 1<<20)))(f.t)
 		if first := results[0]; first.HasBatches() || !fetch.IsTransient(first.Err) {
 			f.t.Errorf("the first cursor got the error %v, want a transient error and no data", first.Err)
 		}

@@ -201,7 +201,7 @@ func (h *credentialUser) overHTTP() restClient {
 
 func (h *credentialUser) consoleSession() restClient {
 	browser := clientAt(h.t, h.Console)
-	browser.client = &http.Client{}
+	browser.client = &http.Client{Transport: servicetest.Client.Transport}
 	browser.client.Jar, _ = cookiejar.New(nil)
 	login := `POST /session {"user":"` + h.name + `","password":"secret"}`
 	browser.with("Content-Type", "application/json").want(login, 200)

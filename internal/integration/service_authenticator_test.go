@@ -209,7 +209,7 @@ func TestLoginTokenEndsWithItsCredential(t *testing.T) {
 	ca := servicetest.NewCA(t)
 	node := startWithPasswords(t, ca)
 	admin := kadm.NewClient(kafkaClient(t, node.Kafka, kgo.DialTLSConfig(ca.Client("admin"))))
-	setPassword := func(password string) {
+	setPassword := func(t *testing.T, password string) {
 		must.Get(admin.AlterUserSCRAMs(t.Context(), nil,
 			[]kadm.UpsertSCRAM{{User: "bob", Mechanism: kadm.ScramSha512, Iterations: 4096, Password: password}}))(t)
 	}
@@ -229,7 +229,7 @@ func TestLoginTokenEndsWithItsCredential(t *testing.T) {
 		web.want("GET", node.REST+"/t", "", "40101", bearer(used)...)
 		web.want("GET", node.REST+"/t", "", "40101", bearer(unused)...)
 	}
-	setPassword("first")
+	setPassword(t, "first")
 	bob := logIn(scram.Auth{User: "bob", Pass: "first"})
 
 	t.Run("SASL session", func(t *testing.T) {
@@ -246,7 +246,7 @@ func TestLoginTokenEndsWithItsCredential(t *testing.T) {
 		})
 	})
 	t.Run("password", func(t *testing.T) {
-		endsWith(t, bob, func() { setPassword("second") })
+		endsWith(t, bob, func() { setPassword(t, "second") })
 		if _, err := servicetag.RequestToken(t.Context(), bob.SeedBrokers()[0], reusable); err == nil {
 			t.Error("a connection with the old password has got a token")
 		}

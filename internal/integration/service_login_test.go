@@ -209,8 +209,8 @@ func TestServiceOutsideBrokerLogsOutDeletedUser(t *testing.T) {
 	b.want("GET", server.URL+"/hers", "", "not logged in")
 }
 
+// The test is not parallel, because the service uses the default HTTP transport. See servicetest.Client.
 func TestOpenIDConnectLoginAndTokenRefresh(t *testing.T) {
-	t.Parallel()
 	token := func(user string, lifetime time.Duration) string {
 		part := base64.RawURLEncoding.EncodeToString
 		return part([]byte(`{"alg":"none"}`)) + "." +
@@ -262,8 +262,8 @@ func TestExternalRegistryReceivesUserCredentials(t *testing.T) {
 	b.want("GET", node.Console+"/registry/subjects/a%2Fb?x=1", "", "alice/sr/subjects/a%2Fb?x=1[]")
 }
 
+// The test is not parallel, because the service uses the default HTTP transport. See servicetest.Client.
 func TestOpenIDProviderWithAnotherIssuerIsRejected(t *testing.T) {
-	t.Parallel()
 	provider := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		service.WriteJSON(w, 200, map[string]any{"issuer": "https://evil.test"})
 	}))

@@ -21,6 +21,7 @@ import (
 	"moldau.dev/moldau/broker/internal/group/offset"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/proptest"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/kafka"
@@ -54,7 +55,7 @@ var instances = []*string{kmsg.StringPtr("i"), kmsg.StringPtr("j"), nil}
 func TestCoordinatorMatchesModelUnderWriteFailures(t *testing.T) {
 	for range testtier.Pick(3, 20) {
 		// Use a new synctest bubble for each iteration, because a bubble is limited to one day of virtual time.
-		busy := time.AfterFunc(time.Minute, func() { panic("the coordinator's event loop is stuck") })
+		busy := time.AfterFunc(must.Timeout, func() { panic("the coordinator's event loop is stuck") })
 		bubble.Test(t, func(t *testing.T) {
 			// Wrap t to hide its Deadline method, which must not be called in a synctest bubble.
 			proptest.Check(struct{ testing.TB }{t}, simulate)

@@ -15,9 +15,6 @@ import (
 func TestClientDisconnectCancelsRequestContext(t *testing.T) {
 	eachTransportConcurrently(t, func(t *testing.T, w transport) {
 		limits := DefaultLimits()
-		// The server checks for disconnected clients 16 times per connections.max.idle.ms, so a short timeout speeds up
-		// the test.
-		limits.ConnectionsMaxIdle = 3 * time.Second
 		began, ended := make(chan struct{}, 2), make(chan struct{}, 2)
 		observer := newCounters()
 		s, address := w.start(t,
@@ -36,6 +33,10 @@ func TestClientDisconnectCancelsRequestContext(t *testing.T) {
 		_, _ = staying.Write(frameOf(kmsg.JoinGroup, 0, 3, ""))
 		<-began
 		<-began
+		// The server checks for disconnected clients 16 times per connections.max.idle.ms, so a short timeout speeds up
+		// the test. The connections are no longer idle, so it does not close them.
+		limits.ConnectionsMaxIdle = 3 * time.Second
+		s.UpdateLimits(limits)
 		_ = leaving.Close()
 		<-ended
 		observer.await(&observer.closed, 1)

@@ -31,6 +31,10 @@ var cores = []string{"./cores", "-seeds=0:5000"}
 
 var consumers = []string{"../group", "-run=TestConsumerGroupKeepsInvariantsUnderRandomFaults", "-consumer-seeds=3000"}
 
+var shares = []string{"../group", "-run=TestShareGroupKeepsInvariantsUnderRandomFaults", "-share-seeds=500"}
+
+var streamsGroups = []string{"../group/streams", "-run=KeepsInvariantsUnderRandomFaults", "-seeds=500"}
+
 var mirrors = []string{"./nodes", "-run=TestMirrorSeeds", "-mirror-seeds=0:20"}
 
 func nodesArgs(faults string) []string {
@@ -38,10 +42,6 @@ func nodesArgs(faults string) []string {
 }
 
 func storeArgs(faults string) []string { return append(nodesArgs(faults), "-store") }
-
-func groupsArgs(kind string) []string {
-	return []string{"../group/" + kind, "-run=KeepsInvariantsUnderRandomFaults", "-seeds=500"}
-}
 
 const (
 	lost       = "lost|acknowledged with offset|went back"
@@ -249,7 +249,7 @@ var bugs = []bug{
 		file:       "group/streams/reconcile.go",
 		right:      ", will == active && taken(claim{task: t, running: true})",
 		wrong:      "",
-		simulation: groupsArgs("streams"),
+		simulation: streamsGroups,
 		violation:  "have .* active",
 	},
 	{
@@ -257,7 +257,7 @@ var bugs = []bug{
 		file:       "group/streams/reconcile.go",
 		right:      "taken(claim{task: t, processID: g.Members[id].ProcessID}), ",
 		wrong:      "",
-		simulation: groupsArgs("streams"),
+		simulation: streamsGroups,
 		violation:  "have .* in process",
 	},
 	{
@@ -265,7 +265,7 @@ var bugs = []bug{
 		file:       "group/streams/reconcile.go",
 		right:      "upgrading := g.hasObsoleteTasks()",
 		wrong:      "upgrading := false",
-		simulation: groupsArgs("streams"),
+		simulation: streamsGroups,
 		violation:  "have .* active",
 	},
 	{
@@ -273,7 +273,7 @@ var bugs = []bug{
 		file:       "group/streams/upgrade.go",
 		right:      "!unchanged[t.subtopology]",
 		wrong:      "len(unchanged) == 0",
-		simulation: groupsArgs("streams"),
+		simulation: streamsGroups,
 		violation:  "have .* active",
 	},
 	{
@@ -281,7 +281,7 @@ var bugs = []bug{
 		file:       "group/streams/endpoints.go",
 		right:      "l.current != c || ",
 		wrong:      "",
-		simulation: groupsArgs("streams"),
+		simulation: streamsGroups,
 		violation:  "sends queries",
 	},
 	{
@@ -289,7 +289,7 @@ var bugs = []bug{
 		file:       "group/share/group.go",
 		right:      "assign(members, g.Initialized())",
 		wrong:      "assign(members, union(g.Initialized(), g.deleting(), flatten(g.state.Initializing)))",
-		simulation: groupsArgs("share"),
+		simulation: shares,
 		violation:  "whose state",
 	},
 	{
@@ -297,7 +297,7 @@ var bugs = []bug{
 		file:       "group/share/group.go",
 		right:      " || req.MemberEpoch != before.MemberEpoch",
 		wrong:      "",
-		simulation: groupsArgs("share"),
+		simulation: shares,
 		violation:  "subscribes to|partitions are unassigned",
 	},
 	{

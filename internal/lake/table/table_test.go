@@ -76,12 +76,12 @@ func TestUncommittedFileIsRemovedOnlyWhenItCannotBeCommitted(t *testing.T) {
 		foreign := f.dir.prefix + "data/00000-0-other.parquet"
 		f.store.Put(foreign, nil)
 		f.append(1)
-		must.Get(f.load().RemoveUnused(f.t.Context(), func() {}))(t)
+		must.Get(f.load().RemoveUnused(f.t.Context(), func() {}))(f.t)
 		if _, exists := f.store.Get(key); !exists {
 			t.Error("a file was removed although it could still be committed")
 		}
 		f.append(1)
-		must.Get(f.load().RemoveUnused(f.t.Context(), func() {}))(t)
+		must.Get(f.load().RemoveUnused(f.t.Context(), func() {}))(f.t)
 		if _, exists := f.store.Get(key); exists {
 			t.Error("the orphan was not removed")
 		}
@@ -98,13 +98,13 @@ func TestCommitOfDeletedVersionHasNoEffect(t *testing.T) {
 	withTable(t, func(f *fixture) {
 		old := f.load()
 		d, _ := f.draft()
-		change := must.Get(d.Change(f.t.Context(), old, Checkpoint{}, retention))(t)
+		change := must.Get(d.Change(f.t.Context(), old, Checkpoint{}, retention))(f.t)
 		f.append(1)
 		if err := (StoreCatalog{}).Commit(f.t.Context(), old, change); !errors.Is(err, ErrConflict) {
 			t.Errorf("got %v, want ErrConflict", err)
 		}
 		f.append(keptVersions + 1)
-		must.Get(f.load().RemoveOldVersions(f.t.Context()))(t)
+		must.Get(f.load().RemoveOldVersions(f.t.Context()))(f.t)
 		must.OK(t, StoreCatalog{}.Commit(f.t.Context(), old, change))
 		if current := f.load(); d.IsIn(current) || current.LastSequenceNumber != keptVersions+2 {
 			t.Errorf("got the table at %s", current.MetadataLocation)
@@ -126,7 +126,7 @@ func TestFilesCannotBeReplacedTwice(t *testing.T) {
 	withTable(t, func(f *fixture) {
 		f.append(2)
 		current := f.load()
-		inventory := must.Get(current.Inventory(f.t.Context(), func() {}))(t)
+		inventory := must.Get(current.Inventory(f.t.Context(), func() {}))(f.t)
 		for _, want := range []error{nil, ErrObsolete} {
 			d := current.NewDraft()
 			must.OK(t, d.Replace(f.t.Context(), inventory, inventory.Files[:1], nil, 1))
@@ -152,7 +152,7 @@ func TestCheckpointSurvivesOtherPrograms(t *testing.T) {
 			"compaction and expiry":   {[]*Snapshot{foreign}, 2},
 		} {
 			m.Snapshots, m.CurrentSnapshotID = c.snapshots, c.snapshots[len(c.snapshots)-1].ID
-			if got := must.Get(m.readCheckpoint())(t).Offsets; !maps.Equal(got, map[int32]kafka.Offset{0: c.want}) {
+			if got := must.Get(m.readCheckpoint())(f.t).Offsets; !maps.Equal(got, map[int32]kafka.Offset{0: c.want}) {
 				t.Errorf("%s: got the offsets %v, want %d", name, got, c.want)
 			}
 		}
@@ -178,7 +178,7 @@ func TestFilesOfEarlierTableInDirectoryAreKept(t *testing.T) {
 		}
 		must.OK(t, StoreCatalog{}.Create(f.t.Context(), f.dir, schema, nil))
 		f.append(3)
-		must.Get(f.load().RemoveUnused(f.t.Context(), func() {}))(t)
+		must.Get(f.load().RemoveUnused(f.t.Context(), func() {}))(f.t)
 		if _, exists := f.store.Get(key); !exists {
 			t.Error("a file of the earlier table was removed")
 		}

@@ -22,6 +22,7 @@ import (
 	"moldau.dev/moldau/broker/internal/replica/fetchsession"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -250,7 +251,7 @@ func (c *client) send(req kmsg.Request) {
 
 // receive reads the next response into resp.
 func (c *client) receive(resp kmsg.Response) error {
-	_ = c.conn.SetReadDeadline(time.Now().Add(20 * time.Second))
+	_ = c.conn.SetReadDeadline(time.Now().Add(must.Timeout))
 	var size [4]byte
 	if _, err := io.ReadFull(c.conn, size[:]); err != nil {
 		return err

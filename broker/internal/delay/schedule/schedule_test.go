@@ -84,8 +84,8 @@ func (m *model) check(t *rapid.T, s *Schedule) {
 // Clients write between the leader's decision and its append, and compaction overtakes a follower.
 func TestEveryReplicaOfACompactedLogMatchesTheModel(t *testing.T) {
 	db := must.Get(localstore.Memory("", nil))(t)
-	empty := func() *Schedule { return must.Get(Open(must.Get(db.Open(""))(t)))(t) }
 	proptest.Check(t, func(t *rapid.T) {
+		empty := func() *Schedule { return must.Get(Open(must.Get(db.Open(""))(t)))(t) }
 		m, leader, follower := &model{t: t, waiting: map[string]string{}}, empty(), empty()
 		t.Repeat(map[string]func(*rapid.T){
 			"produce": m.produce,

@@ -2,7 +2,6 @@ package elasticsearch
 
 import (
 	"fmt"
-	"io"
 	"maps"
 	"net/http"
 	"net/http/httptest"
@@ -13,7 +12,6 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/connect/connecttest"
-	"moldau.dev/moldau/internal/base/must"
 )
 
 type cannedResponse struct {
@@ -24,10 +22,10 @@ type cannedResponse struct {
 // writeToNewTarget writes a record with the fields @timestamp and n to the topic t. responses maps "METHOD PATH" to a
 // response. Other HEAD requests find nothing, and all others succeed. The results are the PUT requests and the error.
 func writeToNewTarget(t *testing.T, vendor int, extra settings, responses map[string]cannedResponse) ([]string, error) {
-	requests, bulks := make(chan string, 10), &scriptedServer{t: t}
+	requests, bulks := make(chan string, 10), &scriptedServer{}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPut {
-			requests <- strings.ReplaceAll(r.URL.Path+" "+string(must.Get(io.ReadAll(r.Body))(t)), `"`, "")
+			requests <- strings.ReplaceAll(r.URL.Path+" "+readBody(r), `"`, "")
 		}
 		if response, ok := responses[r.Method+" "+r.URL.Path]; ok {
 			w.WriteHeader(response.status)

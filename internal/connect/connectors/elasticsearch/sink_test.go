@@ -61,7 +61,6 @@ func typedRecord(topic string) connect.Record {
 
 // scriptedServer responds to bulk requests as a test prescribes.
 type scriptedServer struct {
-	t  testing.TB
 	mu sync.Mutex
 	// script has one element for each request: the status of the response, or the statuses of its items. After the
 	// script, all items succeed.
@@ -69,8 +68,17 @@ type scriptedServer struct {
 	bulks  []string
 }
 
+// readBody returns the body of a request. It ends the handler if the client has disconnected.
+func readBody(r *http.Request) string {
+	body, err := io.ReadAll(r.Body)
+	if err != nil {
+		panic(http.ErrAbortHandler)
+	}
+	return string(body)
+}
+
 func (s *scriptedServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	body := string(must.Get(io.ReadAll(r.Body))(s.t))
+	body := readBody(r)
 	if r.URL.Path != "/_bulk" {
 		fmt.Fprint(w, "{}")
 		return
@@ -105,7 +113,7 @@ func (s *scriptedServer) received() []string {
 }
 
 func startScripted(t *testing.T, vendor int, extra settings, script ...any) (*connecttest.SinkRun, *scriptedServer) {
-	s := &scriptedServer{t: t, script: script}
+	s := &scriptedServer{script: script}
 	server := httptest.NewServer(s)
 	t.Cleanup(server.Close)
 	config := settings{"connection.url": server.URL}

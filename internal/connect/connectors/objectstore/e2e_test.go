@@ -32,11 +32,11 @@ func TestMinIO(t *testing.T) {
 		return config
 	}
 	server.Setenv(t)
-	store := func(dir string) objstore.Store {
+	store := func(t *testing.T, dir string) objstore.Store {
 		return must.Get(storeOpener(nil)(must.Get(objstore.ParseURL(server.URL(dir)))(t)))(t)
 	}
 	objects := func(t *testing.T, dir string) map[string]string {
-		s, contents := store(dir), map[string]string{}
+		s, contents := store(t, dir), map[string]string{}
 		for object, err := range s.List(t.Context(), "t/") {
 			key := must.Get(object, err)(t).Key
 			contents[key] = string(must.Get(objstore.ReadAll(t.Context(), s, object.Key, 1<<30))(t))
@@ -68,7 +68,8 @@ func TestMinIO(t *testing.T) {
 	})
 
 	t.Run("large object replaces an old one", func(t *testing.T) {
-		if err := store("large").Replace(t.Context(), "t/partition=0/t+0+0000000000.json", []byte("0\n")); err != nil {
+		const key = "t/partition=0/t+0+0000000000.json"
+		if err := store(t, "large").Replace(t.Context(), key, []byte("0\n")); err != nil {
 			t.Fatal(err)
 		}
 		var records []connect.Record

@@ -57,7 +57,8 @@ func allRows(tables []*table) *connect.Struct {
 func checkHTTP(t *testing.T, tables []*table) {
 	all, bodies := allRows(tables), make(chan []byte, 1)
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		bodies <- must.Get(io.ReadAll(r.Body))(t)
+		body, _ := io.ReadAll(r.Body) // An incomplete body fails the comparison.
+		bodies <- body
 	}))
 	defer server.Close()
 	connecttest.StartSink(t, httpsink.Plugins()[1], map[string]string{
