@@ -17,7 +17,7 @@ func BenchmarkRestore1000Partitions(b *testing.B) {
 	const partitions = 1000
 	ctx, store := b.Context(), b.TempDir()
 	start := func(opts []kgo.Opt, overrides ...string) (_ *kgo.Client, stop func()) {
-		node, err := Start(ctx, Config{Overrides: slices.Concat([]string{
+		node, err := startNodeServer(ctx, Config{Overrides: slices.Concat([]string{
 			"listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "moldau.http.listener=",
 			"controller.quorum.bootstrap.servers=localhost:0", "log.dirs=" + b.TempDir(), "moldau.store.url=" + store,
 		}, overrides)})

@@ -634,7 +634,7 @@ func TestInterruptedRestoreIsResumed(t *testing.T) {
 		})
 		n := newBackupNode(t, clone, restoreSettings...)
 		var err error
-		n.Node, err = Start(ctx, n.cfg)
+		n.nodeServer, err = startNodeServer(ctx, n.cfg)
 		wasInterrupted = ctx.Err() != nil
 		interrupt()
 		if errors.Is(err, context.Canceled) {
@@ -683,7 +683,7 @@ func TestResumedRestoreChecksThatTheOldClusterIsStillStopped(t *testing.T) {
 
 func checkStartFails(t *testing.T, cfg Config, want string) {
 	t.Helper()
-	node, err := Start(t.Context(), cfg)
+	node, err := startNodeServer(t.Context(), cfg)
 	if err == nil {
 		_ = node.Shutdown(t.Context())
 	}
@@ -762,7 +762,7 @@ func (n *testNode) startWaitingRestore() {
 	t.Helper()
 	resolved, err := n.cfg.resolve()
 	must.OK(t, err)
-	node := &Node{shared: newSharedServer(resolved)}
+	node := &nodeServer{shared: newSharedServer(resolved)}
 	var starting sync.WaitGroup
 	t.Cleanup(starting.Wait)
 	starting.Go(func() {
@@ -774,7 +774,7 @@ func (n *testNode) startWaitingRestore() {
 	must.Eventually(t, "/readyz explains the wait", func() bool {
 		return strings.Contains(fmt.Sprint(node.shared.health.Readiness()), "only 1 of 2 brokers")
 	})
-	n.Node = node
+	n.nodeServer = node
 }
 
 func TestClientsAreKeptOutDuringARestore(t *testing.T) {
@@ -1001,7 +1001,7 @@ func TestBrokerThatIsNotReadOnlyLeavesADrill(t *testing.T) {
 		cfg.Environ = []string{"CLUSTER_ID=" + id}
 		cfg = nodehooks.With(cfg, nodehooks.Hooks{FS: memfs.New(), OpenStore: store.Opener()})
 		starting.Go(func() {
-			node, err := Start(ctx, cfg)
+			node, err := startNodeServer(ctx, cfg)
 			if i == 2 {
 				result <- err
 			}

@@ -33,7 +33,7 @@ type virtualNode struct {
 	// closed.
 	cancel  context.CancelFunc
 	started chan struct{}
-	node    *Node
+	node    *nodeServer
 	err     error
 }
 
@@ -91,7 +91,7 @@ func launchNodes(nodes ...*virtualNode) {
 		v.started = make(chan struct{})
 		go func() {
 			defer close(v.started)
-			v.node, v.err = Start(ctx, v.cfg)
+			v.node, v.err = startNodeServer(ctx, v.cfg)
 		}()
 	}
 }
@@ -103,7 +103,7 @@ func (v *virtualNode) stop() {
 	v.cancel()
 	<-v.started
 	if v.node != nil {
-		(&testNode{Node: v.node}).stopAbruptly()
+		(&testNode{nodeServer: v.node}).stopAbruptly()
 	}
 	v.cancel = nil
 }

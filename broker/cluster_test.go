@@ -103,10 +103,10 @@ func (c *testCluster) start(nodes ...int) {
 	errs := make([]error, len(nodes))
 	for i, index := range nodes {
 		starting.Go(func() {
-			node, err := Start(c.t.Context(), c.configs[index])
+			node, err := startNodeServer(c.t.Context(), c.configs[index])
 			errs[i] = err
 			if err == nil {
-				c.nodes[index] = &testNode{Node: node, t: c.t, cfg: c.configs[index]}
+				c.nodes[index] = &testNode{nodeServer: node, t: c.t, cfg: c.configs[index]}
 			}
 		})
 	}
@@ -135,7 +135,7 @@ func (c *testCluster) startWithoutQuorum(index int) {
 	var starting sync.WaitGroup
 	c.t.Cleanup(starting.Wait)
 	starting.Go(func() {
-		if node, err := Start(ctx, c.configs[index]); err == nil {
+		if node, err := startNodeServer(ctx, c.configs[index]); err == nil {
 			c.t.Error("the node started without a quorum")
 			_ = node.Shutdown(ctx)
 		}

@@ -227,11 +227,11 @@ func TestStartSuggestsMetadataLogDirIfLogIsElsewhere(t *testing.T) {
 				t.Fatalf("start: got %v, want a hint to set metadata.log.dir", err)
 			}
 			cfg.Overrides = append(cfg.Overrides, "metadata.log.dir=/a", "controller.quorum.voters=")
-			node, err := Start(t.Context(), cfg)
+			node, err := startNodeServer(t.Context(), cfg)
 			if err != nil {
 				t.Fatal(err)
 			}
-			n.Node = node
+			n.nodeServer = node
 			n.stop()
 		})
 	}
@@ -248,9 +248,9 @@ func checkDamage(t *testing.T, fs *memfs.FS, damaged string) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
-	node, err := Start(ctx, n.cfg)
+	node, err := startNodeServer(ctx, n.cfg)
 	if err == nil {
-		n.Node = node
+		n.nodeServer = node
 		for _, l := range n.broker.logs.Logs() {
 			_, _ = l.DeleteOldSegments(time.Now()) // A corrupt time index must not cause retention to delete segments.
 		}

@@ -67,11 +67,11 @@ func runNodeOnce(workloadCtx context.Context, t *testing.T, fsys *faultfs.FS) (h
 	h = newHistory()
 	cfg := prepareNodeOn(t, fsys, syncEveryWrite, rollSegmentsOften, "offsets.topic.num.partitions=1").cfg
 	cfg.Logger = nil
-	node, err := Start(t.Context(), cfg)
+	node, err := startNodeServer(t.Context(), cfg)
 	if err != nil {
 		return h, fmt.Errorf("start: %w", err)
 	}
-	n := &testNode{t: t, Node: node}
+	n := &testNode{t: t, nodeServer: node}
 	if err = n.runWorkload(workloadCtx, h); err != nil {
 		err = fmt.Errorf("workload: %w", err)
 	}
@@ -134,11 +134,11 @@ func checkRecovery(t *testing.T, fsys *faultfs.FS, h *history) {
 	t.Helper()
 	n := prepareNodeOn(t, fsys, syncEveryWrite, rollSegmentsOften, "offsets.topic.num.partitions=1")
 	n.cfg.Logger = nil
-	node, err := Start(t.Context(), n.cfg)
+	node, err := startNodeServer(t.Context(), n.cfg)
 	if err != nil {
 		t.Fatalf("the node does not start again: %v", err)
 	}
-	n.Node = node
+	n.nodeServer = node
 	defer n.stop()
 	if len(h.topics) == 0 {
 		return

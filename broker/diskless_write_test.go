@@ -66,7 +66,7 @@ func (c *zonedCluster) launch(nodes ...*virtualNode) {
 		must.Eventually(v.t, "the store is writable", v.node.broker.tier.CheckWritable)
 	}
 	first := c.nodes[0]
-	c.testNode = &testNode{Node: first.node, t: first.t, dialOptions: []kgo.Opt{
+	c.testNode = &testNode{nodeServer: first.node, t: first.t, dialOptions: []kgo.Opt{
 		kgo.Dialer(first.cfg.Dial), kgo.SeedBrokers("node1:9092"), kgo.DisableClientMetrics(),
 		kgo.DisableIdempotentWrite(),
 	}}
@@ -247,7 +247,7 @@ func TestLateReferenceToADeletedObjectIsRefused(t *testing.T) {
 func TestDisklessAcknowledgementWaitsForAllReplicas(t *testing.T) {
 	testZoned(t, "abc", func(t *testing.T, c *zonedCluster) {
 		c.place([]int32{1, 2, 3})
-		(&testNode{Node: c.nodes[2].node, t: t}).firstLog("events").Follow(100) // The log refuses all appends now.
+		(&testNode{nodeServer: c.nodes[2].node, t: t}).firstLog("events").Follow(100) // The log refuses all appends now.
 		for i, rack := range []string{"a", "b"} {
 			conn, req := dialVirtualNode(c.nodes[i], "zone="+rack), sequenced(int32(i))
 			req.Acks, req.TimeoutMillis = 1, 500

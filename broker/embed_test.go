@@ -46,11 +46,11 @@ func TestCancelingStartContextDoesNotStopNode(t *testing.T) {
 	t.Parallel()
 	n := prepareNodeOn(t, memfs.New())
 	ctx, cancel := context.WithCancel(t.Context())
-	node, err := Start(ctx, n.cfg)
+	node, err := startNodeServer(ctx, n.cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.Node = node
+	n.nodeServer = node
 	t.Cleanup(n.stop)
 	cancel()
 	n.createTopic("t", 1, nil)

@@ -25,7 +25,7 @@ func FuzzFrame(f *testing.F) {
 			}
 		}
 	}
-	node, err := Start(f.Context(), nodehooks.With(Config{Overrides: []string{
+	node, err := startNodeServer(f.Context(), nodehooks.With(Config{Overrides: []string{
 		"listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "moldau.http.listener=", "log.dirs=/a",
 		"controller.quorum.bootstrap.servers=localhost:0", "group.initial.rebalance.delay.ms=0",
 	}}, nodehooks.Hooks{FS: memfs.New()}))

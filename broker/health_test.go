@@ -80,7 +80,7 @@ func TestReadinessReportsRecoveryProgress(t *testing.T) {
 	started := make(chan error, 1)
 	go func() {
 		var err error
-		n.Node, err = Start(t.Context(), n.cfg)
+		n.nodeServer, err = startNodeServer(t.Context(), n.cfg)
 		started <- err
 	}()
 	url := "http://" + <-address

@@ -32,7 +32,7 @@ func startJoining(t *testing.T, controller string, environ []string, overrides .
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() {
 		defer close(j.started)
-		j.Node, j.err = Start(ctx, j.cfg)
+		j.nodeServer, j.err = startNodeServer(ctx, j.cfg)
 	}()
 	t.Cleanup(func() {
 		cancel()

@@ -20,7 +20,7 @@ func (s *sharedServer) failureDetectionTimeout() time.Duration {
 
 // startPoller lets the controllers probe this node, so that they notice quickly if it freezes. It runs late in the
 // startup, because it needs the broker epoch. Until then, only the session timeout applies.
-func (n *Node) startPoller() {
+func (n *nodeServer) startPoller() {
 	s, m := n.shared, n.meta
 	if s.failureDetectionTimeout() == 0 {
 		return

@@ -149,11 +149,11 @@ func checkNodeStopsAfterFailureOf(t *testing.T, paths []string) {
 	faulty := faultfs.New(memfs.New())
 	n := prepareNodeOn(t, faulty, syncEveryWrite)
 	n.useVirtualNetwork()
-	node, err := Start(t.Context(), n.cfg)
+	node, err := startNodeServer(t.Context(), n.cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.Node = node
+	n.nodeServer = node
 	n.createTopic("t", 2, nil)
 	if err := n.raw().produce("t", 0); err != nil {
 		t.Fatal(err)

@@ -15,7 +15,7 @@ import (
 // BenchmarkScrape10000Partitions measures /metrics on a node with 10,000 partitions and a group that has lag in each of
 // them.
 func BenchmarkScrape10000Partitions(b *testing.B) {
-	node, err := Start(b.Context(), nodehooks.With(Config{Overrides: []string{
+	node, err := startNodeServer(b.Context(), nodehooks.With(Config{Overrides: []string{
 		"listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "moldau.http.listener=", "log.dirs=/a",
 		"controller.quorum.bootstrap.servers=localhost:0",
 	}}, nodehooks.Hooks{FS: memfs.New()}))

@@ -27,7 +27,7 @@ import (
 
 // testNode is a node with helpers that use it through Kafka clients.
 type testNode struct {
-	*Node
+	*nodeServer
 	t   *testing.T
 	dir string
 	cfg Config
@@ -66,11 +66,11 @@ func (n *testNode) useVirtualNetwork() {
 
 func (n *testNode) start() {
 	n.t.Helper()
-	node, err := Start(n.t.Context(), n.cfg)
+	node, err := startNodeServer(n.t.Context(), n.cfg)
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	n.Node = node
+	n.nodeServer = node
 	n.t.Cleanup(n.stop)
 }
 
@@ -549,7 +549,7 @@ func TestUnreachableAdvertisedListenerIsLoggedWithHint(t *testing.T) {
 		"moldau.http.listener=",
 		"log.dirs=" + t.TempDir(), "controller.quorum.bootstrap.servers=localhost:0",
 	}}
-	n, err := Start(t.Context(), cfg)
+	n, err := startNodeServer(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,14 +8,8 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// WaitUntilSafeToStop blocks until the active controller allows the node to stop, while the node keeps serving clients.
-// The controller allows one node at a time, and only if the partitions and the metadata quorum stay available without
-// it. The wait also ends after moldau.shutdown.wait.ms, which is 0 by default, when no controller responds for ten
-// seconds, when the node fails, and when ctx is done.
-//
-// [Node.Shutdown] begins with this wait unless it has already taken place. Call WaitUntilSafeToStop directly before
-// Shutdown to give the wait its own context.
-func (n *Node) WaitUntilSafeToStop(ctx context.Context) {
+// WaitUntilSafeToStop implements [Node.WaitUntilSafeToStop].
+func (n *nodeServer) WaitUntilSafeToStop(ctx context.Context) {
 	n.stopWait.Do(func() {
 		if gate := n.shared.stopGate; gate != nil {
 			ctx, cancel := n.shared.tasks.CancelOnFailure(ctx)
@@ -27,7 +21,7 @@ func (n *Node) WaitUntilSafeToStop(ctx context.Context) {
 
 // enableSafeRestart is the last step of the startup. It creates the gate for the shutdown, and starts to track whether
 // the node has caught up.
-func (n *Node) enableSafeRestart() *restart.CatchUp {
+func (n *nodeServer) enableSafeRestart() *restart.CatchUp {
 	s := n.shared
 	s.stopGate = &restart.Gate{
 		NodeID:  s.nodeID(),

@@ -80,7 +80,7 @@ func (f startFailure) check(n *testNode, disk *faultfs.FS) {
 	}
 	cfg := n.cfg
 	cfg.Overrides = append(cfg.Overrides, f.override)
-	node, err := Start(ctx, cfg)
+	node, err := startNodeServer(ctx, cfg)
 	if err == nil {
 		_ = node.Shutdown(context.Background())
 		n.t.Fatal("started")
@@ -223,11 +223,11 @@ func TestShutdownWithCanceledContextKeepsRecords(t *testing.T) {
 	t.Parallel()
 	mem := memfs.New()
 	n := prepareNodeOn(t, mem)
-	node, err := Start(t.Context(), n.cfg)
+	node, err := startNodeServer(t.Context(), n.cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.Node = node
+	n.nodeServer = node
 	n.createTopic("t", 2, nil)
 	n.produce("t", 0, 100)
 	ctx, cancel := context.WithCancel(t.Context())

@@ -32,7 +32,16 @@ func (t *Topology) Run(ctx context.Context, config Config) error {
 // In Apache Kafka: KafkaStreams.
 type Instance struct {
 	storesHandle
-	running *instance.Instance
+	running runningInstance
+}
+
+// runningInstance is the part of instance.Instance that Instance uses. With the concrete type, every application would
+// compile the generic types of the client and of the state stores again.
+type runningInstance interface {
+	Wait() error
+	Metrics() http.Handler
+	Phase() (instance.Phase, error)
+	Status() instance.Status
 }
 
 // Start is like [Topology.Run], but processes the records in the background. Use it if the program also serves queries

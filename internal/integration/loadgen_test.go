@@ -14,7 +14,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testtier"
 	"moldau.dev/moldau/internal/client/loadgen"
 	"moldau.dev/moldau/internal/kafka/compress"
@@ -311,14 +310,15 @@ func endToEndOptions() loadgen.EndToEndOptions {
 
 func TestEndToEndReceivesEveryRecord(t *testing.T) {
 	b, c := openLoadgen(t)
-	o := endToEndOptions()
-	o.Window = loadgen.Window{Bytes: 100_000} // On a busy machine, a fixed duration can pass without a record.
-	r := must.Get(c.EndToEnd(t.Context(), o))(t)
+	r, err := c.EndToEnd(t.Context(), endToEndOptions())
+	if err != nil {
+		t.Fatal(err)
+	}
 	// On a busy machine the benchmark may run longer than configured, so derive the expected number of records from its
 	// actual duration.
 	due := 2000 * r.Seconds
-	if r.Missing != 0 || float64(r.Records) < due*0.9-2000*r.BehindSeconds || r.Latency == nil ||
-		r.Latency.Count != r.Records || !r.Latency.Corrected {
+	if r.Missing != 0 || float64(r.Records) < due*0.9-2000*r.BehindSeconds || r.Latency.Count != r.Records ||
+		!r.Latency.Corrected {
 		t.Errorf("%d records of about %.0f, %d missing, latency %+v", r.Records, due, r.Missing, r.Latency)
 	}
 	if left := topicNames(t, b); len(left) != 0 {
