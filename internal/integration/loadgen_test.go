@@ -317,8 +317,9 @@ func TestEndToEndReceivesEveryRecord(t *testing.T) {
 	// On a busy machine the benchmark may run longer than configured, so derive the expected number of records from its
 	// actual duration.
 	due := 2000 * r.Seconds
-	if r.Missing != 0 || float64(r.Records) < due*0.9-2000*r.BehindSeconds || r.Latency.Count != r.Records ||
-		!r.Latency.Corrected {
+	// A stall can cover the whole measurement. The result then has no records and no latencies.
+	hasLatencies := r.Latency != nil && r.Latency.Count == r.Records && r.Latency.Corrected
+	if r.Missing != 0 || float64(r.Records) < due*0.9-2000*r.BehindSeconds || r.Records > 0 && !hasLatencies {
 		t.Errorf("%d records of about %.0f, %d missing, latency %+v", r.Records, due, r.Missing, r.Latency)
 	}
 	if left := topicNames(t, b); len(left) != 0 {
