@@ -29,6 +29,9 @@ export MOLDAU_CONTEXT_DIR := $(CURDIR)/bin/contexts
 unexport MOLDAU_CONTEXT
 # SKIP is a pattern of the tests to leave out, as in go test -skip.
 GOTEST    := $(GO) test $(if $(SKIP),-skip '$(SKIP)')
+# The go command and most tests allocate much and keep little, so they save CPU time if they collect garbage less often.
+# The targets that run the binary do not use this, because it must have its own settings.
+LESS_GC   := GOGC=400 GOMEMLIMIT=600MiB
 # Tests of the binary have the build tag e2e and receive the binary through a flag, so their results are never cached.
 E2E       := $(GOTEST) -tags e2e
 SYNCTEST  := $(GOTEST) -tags synctests
@@ -59,17 +62,17 @@ run: build ### build Moldau and start a node; ARGS holds further arguments of 'm
 
 build: ### build the static binary bin/moldau
 	@echo Building bin/moldau
-	@sh tools/build.sh ./cmd/moldau -ldflags '$(LINKFLAGS)' -o bin/moldau
+	@$(LESS_GC) sh tools/build.sh ./cmd/moldau -ldflags '$(LINKFLAGS)' -o bin/moldau
 
 test: $(if $(PACKAGES),,build) ### test every package, or those in PACKAGES
 	@$(if $(PACKAGES),,echo 'Testing every package. The first run takes 4 to 8 minutes on two cores.')
-	$(GO) test $(or $(PACKAGES),./...)
+	$(LESS_GC) $(GO) test $(or $(PACKAGES),./...)
 
 # test/affected explains how the packages are selected.
 check: $(LINT) ### test and lint the packages that your change affects; BASE is the commit to compare with
 	@packages=$$($(GO) run ./test/affected test $(BASE)) && \
 	  if [ -z "$$packages" ]; then echo 'Nothing has changed. To check the last commit, add BASE=HEAD~1.'; \
-	  else echo Testing $$(echo $$packages | wc -w) packages; $(GO) test $$packages; fi
+	  else echo Testing $$(echo $$packages | wc -w) packages; $(LESS_GC) $(GO) test $$packages; fi
 	@packages=$$($(GO) run ./test/affected lint $(BASE)) && \
 	  if [ -n "$$packages" ]; then echo Linting $$(echo $$packages | wc -w) packages; $(LINT) run $$packages; fi
 
