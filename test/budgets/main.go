@@ -8,7 +8,7 @@
 // so they run only if an argument names them, and test/budgets/recorded.json keeps their last results. They measure
 // a clone of HEAD:
 //
-//	build   "make build" and "make test" with an empty build cache, beside the commands of release 0.3.0
+//	build   "make build" and "make test" with an empty build cache, in turns with the commands of release 0.3.0
 //	ci      .ci/run with empty caches of the compiler and the linters, and then again in a second clone
 //
 // The exit status is 1 if a budget is exceeded or a value is unknown.
@@ -45,7 +45,7 @@ var budgets = []budget{
 	{"test", "CPU time of make test after it, relative to 0.3.0", 0.6, "%.2f"},
 	{"ci-warm", ".ci/run with warm caches", 35, "%.1f min"},
 	{"ci-cold", ".ci/run with cold caches", 55, "%.1f min"},
-	{"heavy", "Cloud, Parquet and database packages in the Go libraries", 0, "%.0f"},
+	{"heavy", "Cloud, Parquet and database imports of the public packages", 0, "%.0f"},
 }
 
 // A result is a value, together with the time and the commit of its measurement.
@@ -94,25 +94,23 @@ func run(ctx context.Context, slow []string) error {
 	return errors.Join(err, report(os.Stdout, results))
 }
 
-// record adds the values of a slow measurement to the results, and saves them.
+// record adds the values of a slow measurement to the results, and saves them even if a later step of it has failed.
 func record(ctx context.Context, m measurement, results map[string]result) error {
 	commit, err := command(ctx, ".", "git", "rev-parse", "--short=8", "HEAD").Output()
 	if err != nil {
 		return err
 	}
 	measured := time.Now().Format(time.DateOnly) + " at " + strings.TrimSpace(string(commit))
-	if err := m.addTo(ctx, results, measured); err != nil {
-		return err
-	}
+	failure := m.addTo(ctx, results, measured)
 	text, err := json.MarshalIndent(results, "", "  ")
-	if err != nil {
-		return err
+	if err == nil {
+		err = os.WriteFile(recordedFile, append(text, '\n'), 0o644)
 	}
-	return os.WriteFile(recordedFile, append(text, '\n'), 0o644)
+	return errors.Join(failure, err)
 }
 
 func (m measurement) addTo(ctx context.Context, results map[string]result, measured string) error {
-	// The tests of the documentation hide /tmp.
+	// The tests of the documentation mount their own /tmp, which would hide a clone there.
 	dir, err := os.MkdirTemp("/var/tmp", "moldau-budgets-")
 	if err != nil {
 		return err

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"moldau.dev/moldau/test/arch"
@@ -69,62 +70,73 @@ func measureNode(ctx context.Context, dir string) (map[string]float64, error) {
 	return medians, err
 }
 
+// measureBuild returns the ratio of the builds even if the tests fail or are interrupted.
 func measureBuild(ctx context.Context, dir string) (map[string]float64, error) {
-	// The baseline has flaky tests. A failure can only make it cheaper, so the ratio is then an upper bound.
-	old, err := runInClone(ctx, dir+"/old", dir+"/old-cache", baseline,
-		"go build ./cmd/moldau", "go test ./... || true")
-	if err != nil {
+	old := clone{dir: dir + "/old", cache: dir + "/old-cache", commit: baseline}
+	head := clone{dir: dir + "/new", cache: dir + "/new-cache", commit: "HEAD"}
+	if err := errors.Join(old.create(ctx), head.create(ctx)); err != nil {
 		return nil, err
 	}
-	now, err := runInClone(ctx, dir+"/new", dir+"/new-cache", "HEAD", "make build", "make test")
-	if err != nil {
-		return nil, err
+	ratios := map[string]float64{}
+	for _, step := range []struct{ key, old, head string }{
+		{"build", "go build ./cmd/moldau", "make build"},
+		// Ignore the baseline's flaky tests. A failure only lowers its CPU time, so the ratio can only be too high.
+		{"test", "go test ./... || true", "make test"},
+	} {
+		// If the ratio is near its budget, these turns let both commands end at about the same time.
+		times, err := runInTurns(
+			turn{old.command(ctx, step.old), 500 * time.Millisecond},
+			turn{head.command(ctx, step.head), 300 * time.Millisecond})
+		if err != nil {
+			return ratios, err
+		}
+		fmt.Fprintf(os.Stderr, "%s: %.0f CPU-seconds; release 0.3.0: %.0f CPU-seconds\n",
+			step.head, times[1].Seconds(), times[0].Seconds())
+		ratios[step.key] = times[1].Seconds() / times[0].Seconds()
 	}
-	return map[string]float64{
-		"build": now[0].cpu.Seconds() / old[0].cpu.Seconds(),
-		"test":  now[1].cpu.Seconds() / old[1].cpu.Seconds(),
-	}, nil
+	return ratios, nil
 }
 
 func measureCI(ctx context.Context, dir string) (map[string]float64, error) {
-	values := map[string]float64{}
+	minutes := map[string]float64{}
 	for _, key := range []string{"ci-cold", "ci-warm"} {
-		// CI tests a new commit, so it cannot count on the results of earlier tests.
-		costs, err := runInClone(ctx, dir+"/"+key, dir+"/cache", "HEAD", "go clean -testcache && .ci/run")
-		if err != nil {
-			return nil, err
+		c := clone{dir: dir + "/" + key, cache: dir + "/cache", commit: "HEAD"}
+		if err := c.create(ctx); err != nil {
+			return minutes, err
 		}
-		values[key] = costs[0].elapsed.Minutes()
+		began := time.Now()
+		// CI tests a new commit, so it cannot count on the results of earlier tests.
+		if err := c.command(ctx, "go clean -testcache && .ci/run").Run(); err != nil {
+			return minutes, fmt.Errorf(".ci/run: %w", err)
+		}
+		minutes[key] = time.Since(began).Minutes()
 	}
-	return values, nil
+	return minutes, nil
 }
 
-// cost is the time that a command and all its child processes took.
-type cost struct{ cpu, elapsed time.Duration }
+// A clone is a copy of a commit in dir. The caches of the compiler and of the linters are in the directory cache.
+type clone struct{ dir, cache, commit string }
 
-// runInClone clones a commit into dir, downloads its modules, and then returns the cost of each shell command.
-func runInClone(ctx context.Context, dir, cache, commit string, commands ...string) ([]cost, error) {
-	const clone = `git clone -q . "$1" && cd "$1" && git checkout -q --detach "$2" && go mod download`
-	if err := command(ctx, ".", "sh", "-c", clone, "sh", dir, commit).Run(); err != nil {
-		return nil, fmt.Errorf("clone %s: %w", commit, err)
+// create clones the commit and downloads its modules.
+func (c clone) create(ctx context.Context) error {
+	const script = `git clone -q . "$1" && cd "$1" && git checkout -q --detach "$2" && go mod download`
+	if err := command(ctx, ".", "sh", "-c", script, "sh", c.dir, c.commit).Run(); err != nil {
+		return fmt.Errorf("clone %s: %w", c.commit, err)
 	}
-	var costs []cost
-	for _, line := range commands {
-		cmd := command(ctx, dir, "sh", "-c", line)
-		// The commands must not inherit the settings of the Makefile that started this program.
-		cmd.Env = append(os.Environ(), "GOFLAGS=", "CGO_ENABLED=", "MAKEFLAGS=", "MAKELEVEL=",
-			"GOCACHE="+cache+"/go", "GOLANGCI_LINT_CACHE="+cache+"/lint")
-		cmd.Stdout = os.Stderr
-		began := time.Now()
-		if err := cmd.Run(); err != nil {
-			return nil, fmt.Errorf("%s at %s: %w", line, commit, err)
-		}
-		c := cost{cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime(), time.Since(began)}
-		fmt.Fprintf(os.Stderr, "%s at %s: %.0f CPU-seconds in %.0f s\n", line, commit, c.cpu.Seconds(),
-			c.elapsed.Seconds())
-		costs = append(costs, c)
-	}
-	return costs, nil
+	return nil
+}
+
+// command returns a shell command that runs in the clone, in a process group of its own. If ctx ends, the whole group
+// is killed.
+func (c clone) command(ctx context.Context, line string) *exec.Cmd {
+	cmd := command(ctx, c.dir, "sh", "-c", line)
+	// The command must not inherit the settings of the Makefile that started this program.
+	cmd.Env = append(os.Environ(), "GOFLAGS=", "CGO_ENABLED=", "MAKEFLAGS=", "MAKELEVEL=",
+		"GOCACHE="+c.cache+"/go", "GOLANGCI_LINT_CACHE="+c.cache+"/lint")
+	cmd.Stdout = os.Stderr
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.Cancel = func() error { return signalGroup(cmd, syscall.SIGKILL) }
+	return cmd
 }
 
 // command returns a command that shows its errors and its progress.
