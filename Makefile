@@ -29,8 +29,8 @@ export MOLDAU_CONTEXT_DIR := $(CURDIR)/bin/contexts
 unexport MOLDAU_CONTEXT
 # SKIP is a pattern of the tests to leave out, as in go test -skip.
 GOTEST    := $(GO) test $(if $(SKIP),-skip '$(SKIP)')
-# The go command and most tests allocate much and keep little, so they save CPU time if they collect garbage less often.
-# The targets that run the binary do not use this, because it must have its own settings.
+# The go command and most tests allocate a lot of short-lived memory, so they save CPU time if they collect garbage less
+# often. The targets that run the binary do not use this, because Moldau must run with its default settings.
 LESS_GC   := GOGC=400 GOMEMLIMIT=600MiB
 # Tests of the binary have the build tag e2e and receive the binary through a flag, so their results are never cached.
 E2E       := $(GOTEST) -tags e2e
@@ -65,7 +65,7 @@ build: ### build the static binary bin/moldau
 	@$(LESS_GC) sh tools/build.sh ./cmd/moldau -ldflags '$(LINKFLAGS)' -o bin/moldau
 
 test: $(if $(PACKAGES),,build) ### test every package, or those in PACKAGES
-	@$(if $(PACKAGES),,echo 'Testing every package. The first run takes 4 to 8 minutes on two cores.')
+	@$(if $(PACKAGES),,echo 'Testing every package. The first run takes 4 to 9 minutes on two cores.')
 	$(LESS_GC) $(GO) test $(or $(PACKAGES),./...)
 
 # test/affected explains how the packages are selected.
@@ -84,8 +84,8 @@ test-full: ## run the full tier, which adds slow tests and more seeds (needs onl
 	MOLDAU_TESTS=full $(GO) test ./...
 
 # Without GORACE, every command that a test script runs would sleep for a second when it exits. The examples call
-# synctest.Test as users do, so they must run on one CPU: see internal/base/bubble. test/arch is left out, because it
-# only reads source files.
+# synctest.Test directly, which can crash the race detector on several CPUs: see internal/base/bubble. test/arch is left
+# out, because it only reads source files.
 race: ## run the quick tier, or the tests in PACKAGES, with the race detector; add MOLDAU_TESTS=full for the full tier (needs a C compiler)
 	GORACE=atexit_sleep_ms=0 $(RACETEST) -timeout 30m \
 	  $(or $(PACKAGES),$$($(GO) list ./... | grep -v -e /moldau/examples -e /test/arch))
@@ -121,7 +121,7 @@ docs-test: build ## run the commands in the documentation, or in one PAGE, and c
 	  $(if $(PAGE),-v -run 'TestPages/$(subst /,_,$(PAGE))') $(BINARY)
 
 # TARGETS can be an input of a GitHub workflow. It is read from the environment, so that it is never parsed as code.
-nightly: ## run every target that .ci/run leaves out, or those in TARGETS; a skipped test is a failure
+nightly: ## run the checks that are too slow for .ci/run, or the targets in TARGETS
 	.ci/nightly $$TARGETS
 
 # The duration of a chosen range of seeds is unknown, so it has no time limit.

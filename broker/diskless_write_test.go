@@ -247,7 +247,8 @@ func TestLateReferenceToADeletedObjectIsRefused(t *testing.T) {
 func TestDisklessAcknowledgementWaitsForAllReplicas(t *testing.T) {
 	testZoned(t, "abc", func(t *testing.T, c *zonedCluster) {
 		c.place([]int32{1, 2, 3})
-		(&testNode{nodeServer: c.nodes[2].node, t: t}).firstLog("events").Follow(100) // The log refuses all appends now.
+		// Make the log refuse all appends.
+		(&testNode{nodeServer: c.nodes[2].node, t: t}).firstLog("events").Follow(100)
 		for i, rack := range []string{"a", "b"} {
 			conn, req := dialVirtualNode(c.nodes[i], "zone="+rack), sequenced(int32(i))
 			req.Acks, req.TimeoutMillis = 1, 500

@@ -8,8 +8,8 @@ import (
 
 // Node is a running node. Its methods are safe for concurrent use.
 type Node struct {
-	// server is a *nodeServer. With a field of that type, every package that names Node would compile the generic types
-	// of all subsystems again, which takes about a second.
+	// server always holds a *nodeServer. It is an interface, because every package that uses Node would otherwise
+	// compile the generic types of all subsystems again, which takes about a second.
 	server interface {
 		WaitUntilSafeToStop(ctx context.Context)
 		Shutdown(ctx context.Context) error
@@ -26,7 +26,7 @@ type Node struct {
 // has no effect after Start has returned. The caller must call [Node.Shutdown] on the result.
 //
 // A node waits without a time limit for a majority of the controllers, because the nodes of a cluster may start in any
-// order. Only if initial.broker.registration.timeout.ms is set does a broker fail after that time.
+// order. If initial.broker.registration.timeout.ms is set, a broker fails after that time instead.
 //
 // After an error, everything that Start has opened is closed again. The error matches [ErrInvalidConfig] if the
 // settings are invalid, [ErrLogDirLocked] if a log directory is in use, and syscall.EADDRINUSE if a configured port is

@@ -11,7 +11,7 @@ stale=$("$GO" list -deps -f '{{if .Stale}}x{{end}}' "$package")
 total=$(($(echo "$stale" | wc -w)))
 [ "$total" -ge 100 ] || exec "$GO" build "$@" "$package"
 
-echo "Compiling $total packages. The first build takes 2 to 4 minutes on two cores. Later builds take seconds."
+echo "Compiling $total packages. The first build takes 2 to 5 minutes on two cores. Later builds take seconds."
 # The flag -v prints the import path of each package. All other lines are errors. A pipeline has the exit status of its
 # last command, so the status of go build is passed on as the last line.
 { "$GO" build -v "$@" "$package" 2>&1 && echo 'status 0' || echo "status $?"; } | {

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Prints the GOFLAGS of every target in the Makefile. With equal flags, the binary, the tests and the linters share one
+# Prints the GOFLAGS of the targets in the Makefile. With equal flags, the binary, the tests and the linters share one
 # compilation. No flag turns off an optimization. docs/internals/build-time.md has the measurements.
 #
 # BUILD_CPUS and BUILD_MEMORY_MIB replace the detected size of the machine.
@@ -8,8 +8,8 @@ set -eu
 min() { echo $(($1 < $2 ? $1 : $2)); }
 max() { echo $(($1 > $2 ? $1 : $2)); }
 
-# limit VALUE FILE DIVISOR prints VALUE, or the limit in a file of the container's control group if that is lower. The
-# file holds a number, which may be followed by its divisor. It holds 'max' or -1 if there is no limit.
+# limit VALUE FILE DIVISOR prints the lower of VALUE and the cgroup limit in FILE. The limit is divided by the file's
+# second number, which is the period in cpu.max, or else by DIVISOR. The file holds 'max' or -1 if there is no limit.
 limit() {
   number=max
   [ ! -r "/sys/fs/cgroup/$2" ] || read -r number divisor <"/sys/fs/cgroup/$2"
@@ -32,8 +32,8 @@ fi
 cpus=${BUILD_CPUS:-$cpus}
 memory=${BUILD_MEMORY_MIB:-$memory}
 
-# The compilers and linkers together get half of the memory, and each needs about 900 MiB. They collect garbage only
-# when they reach their share.
+# The compilers and linkers together get half of the memory, but each gets at least 900 MiB. They collect garbage only
+# near that limit.
 jobs=$(max 1 "$(min "$cpus" $((memory / 2 / 900)))")
 heap=$(max 900 "$(min 2048 $((memory / 2 / jobs)))")
 
@@ -46,5 +46,5 @@ if [ "$cpus" -le 4 ]; then
 fi
 
 # The binary and the tests are linked without debug information, so the compiler need not write it. 'make lint' runs
-# go vet. The option -toolexec keeps GOGC away from the tests.
+# go vet. The option -toolexec sets the variables only for the compiler and the linker.
 echo "-p=$jobs -trimpath -vet=off '-gcflags=all=$gcflags' '-toolexec=env $runtime'"

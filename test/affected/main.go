@@ -5,8 +5,8 @@
 //	affected test|lint [BASE]
 //
 // The change is the difference between the working tree, including new files, and the commit BASE. By default, BASE is
-// the commit at which the branch left its upstream branch, or HEAD if it has none. Run the command in the root of the
-// repository.
+// the merge base of the branch and its upstream branch, or HEAD if it has no upstream. Run the command in the root of
+// the repository.
 package main
 
 import (

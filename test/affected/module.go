@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// wholeTreeTests are the packages whose tests read the source files of other packages, or all pages.
+// wholeTreeTests are the packages whose tests read the source files of other packages, or all documentation.
 var wholeTreeTests = []string{"broker/internal/sim", "test/arch", "test/e2e/docs"}
 
 // module holds the packages of the repository, by their directories relative to its root.
@@ -59,7 +59,8 @@ func (m module) toLint(changed []string) []string {
 	})
 }
 
-// changedCode returns the directories whose packages compile differently, even if the directory no longer exists.
+// changedCode returns the directories with a changed non-test Go file or embedded file, including deleted directories.
+// A change of go.mod selects all packages.
 func (m module) changedCode(changed []string) map[string]bool {
 	dirs := map[string]bool{}
 	for _, file := range changed {
@@ -88,7 +89,8 @@ func (p *pkg) embeds(dir, file string) bool {
 }
 
 // testsRead reports whether the tests in dir can read the file. They can read their package's files, and other files
-// that they name, such as a generated page. Test data is also recognized by a path that ends like "group/testdata".
+// that they name, such as a generated page. A file below group/testdata counts as read if the source of a test
+// contains "group/testdata".
 func (m module) testsRead(dir, file string) bool {
 	if slices.Contains(wholeTreeTests, dir) || m.owner(file) == dir {
 		return true

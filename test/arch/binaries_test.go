@@ -15,7 +15,8 @@ var brokerTestBinaries = []string{
 	"internal/service/registry", "internal/sql/engine", "moldautest", "streams",
 }
 
-// cheapToRecompile lists the small packages that a test binary may compile again, apart from those named *test.
+// cheapToRecompile lists the small packages that a test binary may compile again. Packages whose names end in
+// "test" are always allowed.
 var cheapToRecompile = []string{
 	"internal/base/vfs/faultfs", "internal/base/vfs/memfs", "internal/cli/manual/manpages",
 	"internal/objstore/memstore", "internal/streams/driver", "streams/registry",
@@ -32,8 +33,8 @@ func TestFewTestBinariesLinkTheBroker(t *testing.T) {
 	}
 }
 
-// Internal tests change their package. If external tests in the same directory use an importer of that package, go test
-// must therefore compile the importer again.
+// The go command compiles a package again together with its internal tests. If external tests in the same directory use
+// an importer of that package, it must compile the importer again too.
 func TestNoTestBinaryRecompilesALargePackage(t *testing.T) {
 	packages := readPackages(t)
 	for dir, binary := range testBinaries(t) {

@@ -13,8 +13,9 @@ import "time"
 //	lingerMax     if the client has sent more data
 //	stalledGrace  while the client's host has not acknowledged all responses
 //
-// The last condition comes from the kernel, so it also holds on a server that is too busy to notice a request in time.
-// The first two protect the responses that a proxy or the client's host has received but not yet passed on.
+// The kernel reports unacknowledged data, so stalledGrace applies even if a busy server has not yet read the client's
+// latest request. lingerProbe and lingerMax give a proxy or the client's host time to deliver the responses that it has
+// already acknowledged.
 const (
 	lingerProbe = 25 * time.Millisecond
 	lingerMax   = 500 * time.Millisecond

@@ -81,7 +81,7 @@ func (n *node) startMoves() {
 		"cluster decommission 4 --no-wait -y")
 }
 
-// newWorkDir returns a directory in which the binary is ./moldau, as it is after go build.
+// newWorkDir returns a directory in which the binary is ./moldau, as it is after make run.
 func newWorkDir(t *testing.T) string {
 	dir := t.TempDir()
 	if err := os.Symlink(*binary, filepath.Join(dir, "moldau")); err != nil {
