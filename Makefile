@@ -65,7 +65,7 @@ build: ### build the static binary bin/moldau
 	@$(LESS_GC) sh tools/build.sh ./cmd/moldau -ldflags '$(LINKFLAGS)' -o bin/moldau
 
 test: $(if $(PACKAGES),,build) ### test every package, or those in PACKAGES
-	@$(if $(PACKAGES),,echo 'Testing every package. The first run takes 4 to 9 minutes on two cores.')
+	@$(if $(PACKAGES),,echo 'Testing every package. The first run takes 4 to 10 minutes on two cores.')
 	$(LESS_GC) $(GO) test $(or $(PACKAGES),./...)
 
 # test/affected explains how the packages are selected.
