@@ -3,6 +3,7 @@ package network
 import (
 	"context"
 	"io"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -83,6 +84,43 @@ func TestShutdownDoesNotWaitForClientsThatDoNotRead(t *testing.T) {
 		_ = slow.Close()
 		if err := <-done; err != nil || time.Since(begin) > 30*time.Second {
 			t.Errorf("Shutdown returned %v after %v, want nil within 30s", err, time.Since(begin))
+		}
+	})
+}
+
+func TestShutdownWaitsForAClientThatWasAlreadyBehind(t *testing.T) {
+	eachInMemoryLink(t, func(t *testing.T, l *memListener) {
+		s := serveOn(t, Options{Handler: handlerFunc(echo)}, l)
+		c := &client{t, l.dial()}
+		defer c.Close()
+		body := string(make([]byte, 10*stageMax))
+		c.send(1, body)
+		time.Sleep(time.Minute)
+		var stopping sync.WaitGroup
+		defer stopping.Wait()
+		stopping.Go(func() { _ = s.Shutdown(t.Context()) })
+		time.Sleep(stalledGrace - time.Millisecond)
+		c.expect(1, body)
+	})
+}
+
+func TestClientThatKeepsReadingSlowlyDoesNotBlockShutdown(t *testing.T) {
+	eachInMemoryLink(t, func(t *testing.T, l *memListener) {
+		s := serveOn(t, Options{Handler: handlerFunc(echo)}, l)
+		c := &client{t, l.dial()}
+		var reading sync.WaitGroup
+		defer reading.Wait()
+		defer c.Close()
+		c.send(1, string(make([]byte, 40*stageMax)))
+		synctest.Wait() // Let the server read the request before Shutdown stops reading.
+		reading.Go(func() {
+			for err := error(nil); err == nil; time.Sleep(time.Second) {
+				_, err = io.CopyN(io.Discard, c, stageMax)
+			}
+		})
+		begin := time.Now()
+		if err := s.Shutdown(t.Context()); err != nil || time.Since(begin) > 16*time.Second {
+			t.Errorf("Shutdown returned %v after %v, want nil within 16s", err, time.Since(begin))
 		}
 	})
 }

@@ -24,6 +24,8 @@ const (
 	handlerExitTimeout = 5 * time.Second
 	// stalledGrace is how long a graceful close waits for a client that does not read its response.
 	stalledGrace = 3 * time.Second
+	// slowClientGrace is how long Shutdown waits for a client that keeps reading its responses.
+	slowClientGrace = 15 * time.Second
 )
 
 // ErrServerClosed is returned by Serve after Shutdown has been called.
@@ -367,7 +369,7 @@ func (s *Server) openConns() []*Conn {
 //
 // After a short grace period, it cancels the handlers' context, so that blocked handlers respond with the data they
 // have. It waits for asynchronous responses (see Request.Park) until ctx is done. It waits three seconds for clients
-// that do not read their responses.
+// that do not read their responses, and 15 seconds for clients that read them slowly.
 //
 // If ctx is done first, Shutdown closes the remaining connections, waits up to five seconds for their handlers, and
 // returns ctx.Err(). Responses that handlers send later are dropped.
@@ -410,6 +412,7 @@ func (s *Server) forceComplete() {
 // awaitDrained waits until all connections are closed, and returns false if ctx is done first. It also closes stalled
 // connections, because the goroutine that normally does so has stopped.
 func (s *Server) awaitDrained(ctx context.Context, done <-chan struct{}) bool {
+	began := time.Now()
 	ticker := time.NewTicker(stalledGrace / 4)
 	defer ticker.Stop()
 	for {
@@ -419,7 +422,12 @@ func (s *Server) awaitDrained(ctx context.Context, done <-chan struct{}) bool {
 		case <-ctx.Done():
 			return false
 		case <-ticker.C:
-			s.closeIdle(time.Now(), stalledGrace, ClosedShutdown)
+			switch now := time.Now(); {
+			case now.Sub(began) >= slowClientGrace:
+				s.closeIdle(now, 0, ClosedShutdown)
+			case now.Sub(began) >= stalledGrace: // A client that stalled before the shutdown gets the whole grace too.
+				s.closeIdle(now, stalledGrace, ClosedShutdown)
+			}
 		}
 	}
 }
