@@ -70,7 +70,6 @@ func (c *testCluster) configure(quorum func(controllers []string) string, overri
 				fmt.Sprint("node.id=", i+1),
 				"listeners=PLAINTEXT://" + c.addresses[i] + ",CONTROLLER://" + c.controllers[i],
 				quorum(c.controllers), "moldau.http.listener=", "log.dirs=/data",
-				"controller.quorum.election.timeout.ms=200",
 			}, overrides...),
 		}, nodehooks.Hooks{FS: memfs.New()}))
 	}
@@ -197,8 +196,8 @@ func createTopic(
 	t.Helper()
 	must.Eventually(t, "the topic is created", func() error {
 		_, err := kadm.NewClient(cl).CreateTopic(t.Context(), partitions, replicas, configs, topic)
-		if errors.Is(err, kerr.InvalidReplicationFactor) {
-			return err // Too few brokers are available.
+		if errors.Is(err, kerr.InvalidReplicationFactor) || errors.Is(err, kerr.RequestTimedOut) {
+			return err // Too few brokers or controllers are available.
 		}
 		// After a controller election, the broker sends the request again, although it may have succeeded.
 		if !errors.Is(err, kerr.TopicAlreadyExists) {

@@ -29,7 +29,7 @@ func TestSCRAMOnlyClusterSurvivesFullRestart(t *testing.T) {
 		"sasl.enabled.mechanisms=SCRAM-SHA-512", "sasl.mechanism.inter.broker.protocol=SCRAM-SHA-512",
 		"sasl.mechanism.controller.protocol=SCRAM-SHA-512",
 		"listener.name.plaintext"+entry, "listener.name.controller"+entry, "delegation.token.secret.key=key",
-		"min.insync.replicas=3", "controller.quorum.election.timeout.ms=1000")
+		"min.insync.replicas=3")
 	c.configs[2].Overrides = append(c.configs[2].Overrides, "process.roles=broker",
 		"listeners=PLAINTEXT://"+c.addresses[2])
 	for _, cfg := range c.configs {

@@ -79,8 +79,7 @@ func TestRollingRestartWaitsForLaggingBroker(t *testing.T) {
 // No node may wait for the others when all of them stop, and none may wait for the others to become ready afterwards.
 func TestWholeClusterStopsAndStartsAgain(t *testing.T) {
 	t.Parallel()
-	c := newTestCluster(t, 3, staticVoters, "moldau.shutdown.wait.ms=600000",
-		"controller.quorum.election.timeout.ms=1000")
+	c := newTestCluster(t, 3, staticVoters, "moldau.shutdown.wait.ms=600000")
 	c.start(0, 1, 2)
 	c.createTopic(c.client(), "t", 3, map[string]*string{"min.insync.replicas": new("2")})
 	var stopping sync.WaitGroup

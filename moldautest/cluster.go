@@ -110,7 +110,7 @@ func (c *Cluster) configure(o options) {
 			voters[i] = fmt.Sprintf("%d@%s", b.id, b.endpoint.controller)
 		}
 		common = []string{
-			"controller.quorum.voters=" + strings.Join(voters, ","), "controller.quorum.election.timeout.ms=200",
+			"controller.quorum.voters=" + strings.Join(voters, ","),
 			"broker.heartbeat.interval.ms=200", "broker.session.timeout.ms=2000",
 			fmt.Sprint("default.replication.factor=", min(size, 3)),
 		}

@@ -16,6 +16,7 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/snapshot"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -38,9 +39,9 @@ func (n *testTransport) set(id kafka.NodeID, q *runningQuorum) {
 	n.nodes[id] = q
 }
 
-// Send implements Transport.
+// Send implements Transport. A node that is not set can neither send nor receive.
 func (n *testTransport) Send(to Voter, m *raftpb.Message) {
-	if q := n.node(to.ID); q != nil {
+	if q := n.node(to.ID); q != nil && n.node(nodeOf(m.GetFrom())) != nil {
 		q.Step(proto.Clone(m).(*raftpb.Message))
 	}
 }
@@ -327,6 +328,35 @@ func TestVoterWithNewDiskCatchesUp(t *testing.T) {
 		for _, v := range simVoters() {
 			n.stop(t, n.node(v.ID))
 		}
+	})
+}
+
+// A new quorum does not wait for an election timeout, but its first leader gets the full timeout.
+func TestFirstElectionIsPrompt(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		n := &testTransport{nodes: map[kafka.NodeID]*runningQuorum{}}
+		for _, v := range simVoters() {
+			fsys := memfs.New()
+			must.OK(t, fsys.MkdirAll(testDir, 0o755))
+			format(t, fsys, simVoters()...)
+			n.start(t, v, fsys)
+			time.Sleep(time.Millisecond) // Clocks that tick at the same instant could split the votes.
+		}
+		began := time.Now()
+		leader := n.leader(t)
+		if took := time.Since(began); took >= defaultElectionTimeout {
+			t.Errorf("the first leader is active after %v", took)
+		}
+		for _, v := range simVoters() {
+			if v.ID != leader.o.NodeID {
+				n.stop(t, n.node(v.ID))
+			}
+		}
+		time.Sleep(3 * firstElectionTimeout)
+		if !leader.IsActive() {
+			t.Error("the leader has resigned before its election timeout")
+		}
+		n.stop(t, leader)
 	})
 }
 

@@ -92,6 +92,7 @@ func (q *Quorum) loop(ctx context.Context) (err error) {
 			return err
 		}
 		q.setTimer(&timer)
+		clock.setElectionTimeout(q.electionTimeout())
 		if err := q.handleNextEvent(ctx, clock, &timer); err != nil {
 			return err
 		}

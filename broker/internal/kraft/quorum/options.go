@@ -60,7 +60,7 @@ type Options struct {
 	// explicitly. No other voter reads them, and an idle node then does not sync its disk twice per second.
 	OnlyVoterWritesNoOps bool
 	// ElectionTimeout is controller.quorum.election.timeout.ms. A follower starts an election after one to two timeouts
-	// without a message from the leader.
+	// without a message from the leader. The first election of a cluster starts sooner: see firstElectionTimeout.
 	ElectionTimeout time.Duration
 
 	// entryBytes overrides raft's size limits, so that tests can make raft split entries in the middle of a batch.

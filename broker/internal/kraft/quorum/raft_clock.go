@@ -20,10 +20,13 @@ type raftClock struct {
 }
 
 func newRaftClock(electionTimeout time.Duration) *raftClock {
-	return &raftClock{
-		interval: max(electionTimeout/raftTicksPerElection, time.Millisecond),
-		timer:    newDeadlineTimer(),
-	}
+	c := &raftClock{timer: newDeadlineTimer()}
+	c.setElectionTimeout(electionTimeout)
+	return c
+}
+
+func (c *raftClock) setElectionTimeout(timeout time.Duration) {
+	c.interval = max(timeout/raftTicksPerElection, time.Millisecond)
 }
 
 // after returns a channel that receives a value when batch ticks are due. A batch of 0 stops the clock.
@@ -45,6 +48,18 @@ func (c *raftClock) take(now time.Time) int {
 	elapsed := now.Sub(c.last) / c.interval
 	c.last = c.last.Add(elapsed * c.interval)
 	return min(int(elapsed), c.batch)
+}
+
+// firstElectionTimeout limits the election timeout of a node that has not seen any epoch yet. A new cluster has no
+// leader to wait for. In an existing cluster, the node's pre-votes do not disturb the leader.
+const firstElectionTimeout = 200 * time.Millisecond
+
+// electionTimeout returns the timeout that applies now.
+func (q *Quorum) electionTimeout() time.Duration {
+	if q.node.BasicStatus().HardState.GetTerm() == 0 {
+		return min(q.o.ElectionTimeout, firstElectionTimeout)
+	}
+	return q.o.ElectionTimeout
 }
 
 // tickBatch returns how many ticks may pass before the loop must wake up, or 0 if raft needs no ticks.
