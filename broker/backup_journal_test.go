@@ -112,10 +112,17 @@ func TestJournalSurvivesTheLossOfAllDisks(t *testing.T) {
 	old.nodes[0].awaitCoveredPartitions(3)
 	var acked atomic.Int64
 	var producing sync.WaitGroup
+	ctx, stop := context.WithCancel(t.Context())
 	defer producing.Wait()
+	defer stop()
 	defer client.Close()
+	log := old.nodes[0].firstLog("orders")
 	producing.Go(func() {
-		for pause.For(t.Context(), time.Millisecond) == nil {
+		for pause.For(ctx, time.Millisecond) == nil {
+			// On a busy machine, each record gets a segment of its own, and consolidation would never catch up.
+			if log.LogEndOffset() > log.LocalLogStartOffset()+20 {
+				continue
+			}
 			r := &kgo.Record{Topic: "orders", Value: fmt.Append(nil, "orders/", acked.Load())}
 			if client.ProduceSync(t.Context(), r).FirstErr() != nil {
 				return
@@ -124,10 +131,8 @@ func TestJournalSurvivesTheLossOfAllDisks(t *testing.T) {
 		}
 	})
 	awaitConsolidation := func() {
-		end := old.nodes[0].firstLog("orders").LogEndOffset()
-		must.Eventually(t, "new references leave the disk", func() bool {
-			return old.nodes[0].firstLog("orders").LocalLogStartOffset() > end+10
-		})
+		end := log.LogEndOffset()
+		must.Eventually(t, "new references leave the disk", func() bool { return log.LocalLogStartOffset() > end+10 })
 	}
 	awaitConsolidation()
 	first := []string{keysBelow(store, journal.Prefix)[0], keysBelow(store, objects.Prefix)[0]}
@@ -154,6 +159,7 @@ func TestJournalSurvivesTheLossOfAllDisks(t *testing.T) {
 		old.nodes[i] = nil
 	}
 	client.Close()
+	stop()
 
 	restored := startBackupCluster(t, store, slices.Concat(journalSettings, restoreSettings)...)
 	byPartition := map[int32][]*kgo.Record{}

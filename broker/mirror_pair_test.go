@@ -102,7 +102,11 @@ func (s *site) failover(topics ...string) *admin.MirrorReport {
 }
 
 func call[Args any](s *site, method storetag.Method[Args, struct{}], args Args) {
-	must.Get(method.ResultOf(must.Get(s.Client().Request(s.t.Context(), method.NewRequest(args)))(s.t)))(s.t)
+	_, err := method.ResultOf(must.Get(s.Client().Request(s.t.Context(), method.NewRequest(args)))(s.t))
+	// After a controller election, the broker sends a change again, and the controller rejects the repetition.
+	if !errors.Is(err, kerr.FencedLeaderEpoch) {
+		must.OK(s.t, err)
+	}
 }
 
 func (s *site) freeze(topics ...string) {

@@ -126,7 +126,8 @@ func TestShutdownAcknowledgesAppendedRecords(t *testing.T) {
 		n.stop()
 	}()
 	must.Eventually(t, "the node has given up leadership", func() bool {
-		return n.broker.replicas.Image().Partition(tp).Leader != n.shared.nodeID()
+		_, _, isLeader := must.Get(n.broker.replicas.Replica(tp))(t).Leadership()
+		return !isLeader
 	})
 	send(inFlight) // Send one more Produce request during the shutdown. Whether the node reads it depends on timing.
 	close(held)

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"unsafe"
+
+	"moldau.dev/moldau/broker/internal/network"
 )
 
 // writeSet maps the addresses of written variables to their names, such as replica.Manager.mu.
@@ -154,6 +156,9 @@ func (r *writeRecorder) walkStruct(v reflect.Value, name string) {
 	pkg := t.PkgPath()
 	switch {
 	case strings.HasSuffix(pkg, "/percpu") && strings.HasPrefix(t.Name(), "padded["), t == reflect.TypeFor[sync.Pool]():
+		r.perCPU = append(r.perCPU, v)
+	case t == reflect.TypeFor[network.Request]():
+		// A request belongs to one connection at a time. A pool passes it on to the next connection on the same CPU.
 		r.perCPU = append(r.perCPU, v)
 	case strings.HasSuffix(pkg, "/memfs"), strings.HasSuffix(pkg, "/simnet"):
 		// These packages stand in for the kernel.

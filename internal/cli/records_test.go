@@ -238,8 +238,8 @@ func TestProduceIsIdempotentWhenResponsesAreLost(t *testing.T) {
 	if lost.Hits() == 0 {
 		t.Error("no response was dropped")
 	}
-	// The summary of a slow run also has the duration and the rates.
-	summary := regexp.MustCompile(`^1000 records to t, 2\.8 KiB( in .*)?\n$`)
+	// A slow run first reports its retries, and its summary also has the duration and the rates.
+	summary := regexp.MustCompile(`(^|\n)1000 records to t, 2\.8 KiB( in .*)?\n$`)
 	if got := c.err.String(); !summary.MatchString(got) {
 		t.Errorf("the summary is %q", got)
 	}

@@ -202,11 +202,7 @@ func TestAcknowledgementWaitsForKafka(t *testing.T) {
 	s := startEndpoint(t, nil)
 	c := s.login(version311, "d", "app", "")
 	c.send(publishPacket(version311, 1, 1, "s/1", "a"))
-	var batch connect.Batch
-	must.Eventually(t, "the message", func() bool {
-		batch, _ = s.Poll()
-		return len(batch.Records) > 0
-	})
+	batch := listenertest.AwaitBatch(t, s.SourceRun)
 	c.send(encode(typePingreq))
 	c.expect("d0")
 	s.Commit(batch)
@@ -386,9 +382,9 @@ func TestOversizedMessageIsRefusedToItsDevice(t *testing.T) {
 	for version, want := range map[byte]string{version5: "40 000183", version311: "40 0001"} {
 		c := s.login(version, "d", "app", "")
 		c.send(publishPacket(version, 1, 1, "s/1", "large"))
-		batch, err := s.Poll()
-		if err != nil || batch.Refuse == nil {
-			t.Fatalf("the worker cannot refuse the record: %v", err)
+		batch := listenertest.AwaitBatch(t, s.SourceRun)
+		if batch.Refuse == nil {
+			t.Fatal("the worker cannot refuse the record")
 		}
 		batch.Refuse(0, io.ErrShortBuffer)
 		batch.Committed(nil)

@@ -21,7 +21,6 @@ import (
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/connect/connecttest"
 	"moldau.dev/moldau/internal/base/bubble"
-	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/connect/connectors/listener"
 	"moldau.dev/moldau/internal/connect/connectors/listener/listenertest"
 	"moldau.dev/moldau/internal/connect/inbox"
@@ -108,10 +107,7 @@ func TestLogsBecomeStructuredRecords(t *testing.T) {
 func TestNoSuccessWithoutCommit(t *testing.T) {
 	run, address := listenertest.Start(t, Plugins()[0], connecttest.OpenCluster{}, map[string]string{"logs.topic": "l"})
 	result := post(t, new(http.Client), "http://"+address+"/v1/logs", logsJSON)
-	must.Eventually(t, "the record", func() bool {
-		batch, _ := run.Poll()
-		return len(batch.Records) > 0
-	})
+	listenertest.AwaitBatch(t, run)
 	run.Crash()
 	if got := <-result; got.status == http.StatusOK {
 		t.Errorf("got %v for records that were lost", got)
@@ -300,11 +296,7 @@ func TestRecordThatIsTooLargeForItsTopicIsRefusedToItsClient(t *testing.T) {
 		run, address := listenertest.Start(t, Plugins()[0], connecttest.OpenCluster{},
 			map[string]string{"logs.topic": "logs", "format": format, "value.converter": "ByteArrayConverter"})
 		result := post(t, new(http.Client), "http://"+address+"/v1/logs", logsJSON)
-		var batch connect.Batch
-		must.Eventually(t, "the record", func() bool {
-			batch = must.Get(run.Poll())(t)
-			return len(batch.Records) > 0
-		})
+		batch := listenertest.AwaitBatch(t, run)
 		if batch.Refuse == nil {
 			t.Fatalf("%s: the worker cannot refuse the record", format)
 		}

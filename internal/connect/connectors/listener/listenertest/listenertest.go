@@ -57,6 +57,16 @@ func (s nonBlocking) Poll(ctx context.Context) (connect.Batch, error) {
 	return batch, err
 }
 
+// AwaitBatch returns the next batch of a NonBlocking source that has records. It does not commit the batch.
+func AwaitBatch(t testing.TB, run *connecttest.SourceRun) (batch connect.Batch) {
+	t.Helper()
+	must.Eventually(t, "a batch with records", func() bool {
+		batch = must.Get(run.Poll())(t)
+		return len(batch.Records) > 0
+	})
+	return batch
+}
+
 // CommitDuring calls do in a new goroutine, and commits the batches of a NonBlocking source until do has returned.
 func CommitDuring(t testing.TB, run *connecttest.SourceRun, do func()) {
 	t.Helper()
