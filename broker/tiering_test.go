@@ -770,15 +770,20 @@ func TestTieredTopicIsCompacted(t *testing.T) {
 	}
 	write(0, 0, 1000, false)
 	write(0, 500, 1000, true)
-	round := 0
+	round, missed := 0, map[string]bool{}
 	must.Eventually(t, "the tier has neither old values nor tombstones", func() bool {
 		round++
 		write(round, 100, 300, false)
 		end, got, oldest := int64(n.firstLog("profiles").HighWatermark()), map[string]string{}, 0
 		consumer := n.client(kgo.ConsumeTopics("profiles"))
 		defer consumer.Close()
+		ctx, cancel := context.WithTimeout(t.Context(), must.Timeout)
+		defer cancel()
 		for next := int64(0); next < end; {
-			consumer.PollFetches(t.Context()).EachRecord(func(r *kgo.Record) {
+			if ctx.Err() != nil {
+				t.Fatalf("in round %d, the consumer has stopped at offset %d of %d", round, next, end)
+			}
+			consumer.PollFetches(ctx).EachRecord(func(r *kgo.Record) {
 				delete(got, string(r.Key))
 				if r.Value != nil {
 					got[string(r.Key)] = string(r.Value)
@@ -788,6 +793,14 @@ func TestTieredTopicIsCompacted(t *testing.T) {
 					oldest++
 				}
 			})
+		}
+		// Without delete.retention.ms, compaction can overtake the consumer and remove a tombstone before it is read.
+		// The value must be gone by then, so no later consumer may see that key.
+		for key := range got {
+			if want[key] == "" && !missed[key] {
+				missed[key] = true
+				delete(got, key)
+			}
 		}
 		if !maps.Equal(got, want) {
 			t.Fatalf("after round %d, a consumer sees %d keys, want %d", round, len(got), len(want))

@@ -93,6 +93,10 @@ func (c *Cache) Read(l *Log, q Query) (result Result, err error) {
 		if !ok {
 			return Result{}, fmt.Errorf("%w for offset %d of %v", ErrGap, q.From, l.Partition)
 		}
+		if piece.To < q.UpTo && c.canSkip(piece) {
+			q.From = piece.To
+			continue
+		}
 		found := false
 		err = c.eachChunk(l, piece, q.From, func(at position, ch *chunk) (more bool, err error) {
 			upTo := min(q.UpTo, piece.To, ch.records.NextOffset())
@@ -114,6 +118,18 @@ func (c *Cache) Read(l *Log, q Query) (result Result, err error) {
 		q.From = piece.To
 	}
 	return Result{}, nil
+}
+
+// canSkip reports whether the only chunk of a piece has been evicted, and had only placeholders.
+//
+// A consumer's fetch passes over placeholders, and starts again at its own offset after each download. If it downloaded
+// such chunks again, it could never pass more of them than the cache holds. A cached chunk is not skipped, because it
+// would then count as unread and delay further downloads.
+func (c *Cache) canSkip(piece remotemeta.Piece) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	table, err := resultLocked[*chunkTable](c.entries[key{segment: piece.ID, part: tablePart}], nil)
+	return err == nil && table.isEmptied.Load() && c.entries[position{piece: piece}.key()] == nil
 }
 
 // eachChunk calls visit for the chunks of a piece, from the one that has the given offset, until it returns false.
@@ -275,13 +291,18 @@ func (c *Cache) download(ctx context.Context, p remotemeta.Partition, at positio
 	}
 	ch := &chunk{records: segment.NewTemporary(c.dir, prefix, at.piece.Start)}
 	purpose := Purpose{Kind: admission.Download, IsUrgent: isUrgent}
+	isEmptied := c.numChunks(at.piece.Segment) == 1
 	err = table.segment.stream(ctx, purpose, table.span(at.n), func(batches []byte) error {
 		if b, _, err := record.Read(batches); err == nil && ch.records.Size() == 0 {
 			ch.start = b.BaseOffset()
 		}
 		ch.transactional = ch.transactional || mayBeTransactional(batches)
+		isEmptied = isEmptied && arePlaceholders(batches)
 		return cacheError(ch.records.Append(batches, chunkLimits))
 	})
+	if err == nil && isEmptied {
+		table.isEmptied.Store(true)
+	}
 	if IsDamage(err) && ch.records.Size() > 0 {
 		ch.damage, err = err, nil // Consumers can still read up to the damage.
 	}
@@ -301,6 +322,18 @@ func mayBeTransactional(batches []byte) bool {
 		batches = rest
 	}
 	return false
+}
+
+// arePlaceholders reports whether all batches are placeholders, as defined by segment.Slice.AvoidPlaceholders.
+func arePlaceholders(batches []byte) bool {
+	for len(batches) > 0 {
+		b, rest, err := record.Read(batches)
+		if err != nil || len(b) != record.HeaderSize || b.HasProducerID() {
+			return false
+		}
+		batches = rest
+	}
+	return true
 }
 
 // cacheError hides the cause of an error of the cache's disk from IsDamage. It returns nil if err is nil.

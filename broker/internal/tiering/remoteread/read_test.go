@@ -2,6 +2,7 @@ package remoteread
 
 import (
 	"bytes"
+	"context"
 	"slices"
 	"strings"
 	"sync"
@@ -36,6 +37,13 @@ type fixture struct {
 }
 
 func newFixture(t *testing.T, segments, perSegment kafka.Offset, aborted ...segment.AbortedTxn) *fixture {
+	return newCompactedFixture(t, 0, segments, perSegment, aborted...)
+}
+
+// newCompactedFixture is like newFixture, but the offsets below firstRecord have only placeholders.
+func newCompactedFixture(
+	t *testing.T, firstRecord, segments, perSegment kafka.Offset, aborted ...segment.AbortedTxn,
+) *fixture {
 	f := &fixture{t: t, store: memstore.New(), log: &Log{End: segments * perSegment}}
 	f.log.Partition = remotemeta.Partition{Topic: "events", TopicID: kafka.NewUUID()}
 	settings := &config.StoreSettings{
@@ -51,7 +59,11 @@ func newFixture(t *testing.T, segments, perSegment kafka.Offset, aborted ...segm
 		var data []byte
 		for offset := start; offset < start+perSegment; offset++ {
 			b := record.NewBuilder(record.NewOptions(offset))
-			b.Append(1, nil, make([]byte, 10_000))
+			if offset < firstRecord {
+				b.SetLastOffset(offset)
+			} else {
+				b.Append(1, nil, make([]byte, 10_000))
+			}
 			data = append(data, b.Build()...)
 		}
 		s := &remotemeta.Segment{
@@ -167,6 +179,29 @@ func TestMoreConsumersThanChunksAllMakeProgress(t *testing.T) {
 			consumers.Go(func() { f.consume(40*i, 40*i+40) })
 		}
 		consumers.Wait()
+	})
+}
+
+// A fetch starts again at its offset after each download, so it must not need all the chunks that it has passed.
+func TestReadPassesMoreEmptiedSegmentsThanTheCacheHolds(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const emptied = 3 * cacheBytes / minCost
+		f := newCompactedFixture(t, emptied, emptied+1, 1)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		// A read that ends before the first record gets the last placeholder, so that the consumer can advance.
+		for _, upTo := range []kafka.Offset{emptied + 1, emptied} {
+			got := must.Get(await(ctx, func() (segment.Slice, error) {
+				return segment.SkipPlaceholders(0, upTo, func(from kafka.Offset) (segment.Slice, error) {
+					result, err := f.Read(f.log, Query{From: from, UpTo: upTo, MinOne: true})
+					return result.Records, err
+				})
+			}))(t)
+			got.Release()
+			if got.BaseOffset != upTo-1 || got.Size == 0 {
+				t.Errorf("a read up to %d returns %d bytes at offset %d", upTo, got.Size, got.BaseOffset)
+			}
+		}
 	})
 }
 
