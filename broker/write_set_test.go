@@ -155,10 +155,9 @@ func (r *writeRecorder) walkStruct(v reflect.Value, name string) {
 	t := v.Type()
 	pkg := t.PkgPath()
 	switch {
-	case strings.HasSuffix(pkg, "/percpu") && strings.HasPrefix(t.Name(), "padded["), t == reflect.TypeFor[sync.Pool]():
-		r.perCPU = append(r.perCPU, v)
-	case t == reflect.TypeFor[network.Request]():
+	case strings.HasSuffix(pkg, "/percpu") && strings.HasPrefix(t.Name(), "padded["), t == reflect.TypeFor[sync.Pool](),
 		// A request belongs to one connection at a time. A pool passes it on to the next connection on the same CPU.
+		t == reflect.TypeFor[network.Request]():
 		r.perCPU = append(r.perCPU, v)
 	case strings.HasSuffix(pkg, "/memfs"), strings.HasSuffix(pkg, "/simnet"):
 		// These packages stand in for the kernel.

@@ -71,6 +71,20 @@ func (n *testTransport) start(t *testing.T, voter Voter, fsys *memfs.FS) *runnin
 	return q
 }
 
+// startThreeVoters starts a quorum, and returns its transport and its active controller.
+func startThreeVoters(t *testing.T) (*testTransport, *runningQuorum) {
+	t.Helper()
+	n := &testTransport{nodes: map[kafka.NodeID]*runningQuorum{}}
+	for _, v := range simVoters() {
+		disk := memfs.New()
+		must.OK(t, disk.MkdirAll(testDir, 0o755))
+		format(t, disk, simVoters()...)
+		n.start(t, v, disk)
+		time.Sleep(time.Millisecond) // Clocks that tick at the same instant could split the votes.
+	}
+	return n, n.leader(t)
+}
+
 // leader waits until a running node is the active controller, and returns it.
 func (n *testTransport) leader(t *testing.T) *runningQuorum {
 	t.Helper()
@@ -334,16 +348,8 @@ func TestVoterWithNewDiskCatchesUp(t *testing.T) {
 // A new quorum does not wait for an election timeout, but its first leader gets the full timeout.
 func TestFirstElectionIsPrompt(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		n := &testTransport{nodes: map[kafka.NodeID]*runningQuorum{}}
-		for _, v := range simVoters() {
-			fsys := memfs.New()
-			must.OK(t, fsys.MkdirAll(testDir, 0o755))
-			format(t, fsys, simVoters()...)
-			n.start(t, v, fsys)
-			time.Sleep(time.Millisecond) // Clocks that tick at the same instant could split the votes.
-		}
 		began := time.Now()
-		leader := n.leader(t)
+		n, leader := startThreeVoters(t)
 		if took := time.Since(began); took >= defaultElectionTimeout {
 			t.Errorf("the first leader is active after %v", took)
 		}
@@ -364,15 +370,7 @@ func TestFirstElectionIsPrompt(t *testing.T) {
 // expire. Reporting a follower as down causes no election.
 func TestFastFailoverWhenLeaderIsDown(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		n := &testTransport{nodes: map[kafka.NodeID]*runningQuorum{}}
-		for _, v := range simVoters() {
-			fsys := memfs.New()
-			if err := fsys.MkdirAll(testDir, 0o755); err != nil {
-				t.Fatal(err)
-			}
-			format(t, fsys, simVoters()...)
-			n.start(t, v, fsys)
-		}
+		n, _ := startThreeVoters(t)
 		for range 2 {
 			leader := n.leader(t)
 			time.Sleep(150 * time.Millisecond) // Let the followers receive a heartbeat from the leader.

@@ -11,22 +11,7 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/controller"
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/must"
-	"moldau.dev/moldau/internal/base/vfs/memfs"
-	"moldau.dev/moldau/internal/kafka"
 )
-
-// startThreeVoters starts a quorum, and returns its transport and its active controller.
-func startThreeVoters(t *testing.T) (*testTransport, *runningQuorum) {
-	t.Helper()
-	n := &testTransport{nodes: map[kafka.NodeID]*runningQuorum{}}
-	for _, v := range simVoters() {
-		disk := memfs.New()
-		must.OK(t, disk.MkdirAll(testDir, 0o755))
-		format(t, disk, simVoters()...)
-		n.start(t, v, disk)
-	}
-	return n, n.leader(t)
-}
 
 // slow returns an operation that takes the given time.
 func slow(d time.Duration, op Operation) Operation {

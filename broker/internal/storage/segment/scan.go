@@ -62,7 +62,7 @@ func parseHeader(b []byte, position int64) (header, error) {
 		}
 		v2 := record.Batch(b[:record.HeaderSize])
 		h.lastOffset, h.maxTimestamp = v2.LastOffset(), v2.MaxTimestamp()
-		h.placeholder = p.Size == record.HeaderSize && !v2.HasProducerID()
+		h.placeholder = IsPlaceholder(v2)
 		h.reference = v2.IsReference()
 	case 1:
 		if len(b) < v1TimestampAt+8 {
@@ -168,3 +168,7 @@ func (s *Segment) find(f vfs.File, position, limit int64, target kafka.Offset) (
 		}
 	}
 }
+
+// IsPlaceholder reports whether b is a batch without records or a producer ID, which compaction leaves to preserve
+// offsets. It reads only the header.
+func IsPlaceholder(b record.Batch) bool { return b.Size() == record.HeaderSize && !b.HasProducerID() }

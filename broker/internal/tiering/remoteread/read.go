@@ -324,11 +324,11 @@ func mayBeTransactional(batches []byte) bool {
 	return false
 }
 
-// arePlaceholders reports whether all batches are placeholders, as defined by segment.Slice.AvoidPlaceholders.
+// arePlaceholders reports whether all batches are placeholders.
 func arePlaceholders(batches []byte) bool {
 	for len(batches) > 0 {
 		b, rest, err := record.Read(batches)
-		if err != nil || len(b) != record.HeaderSize || b.HasProducerID() {
+		if err != nil || !segment.IsPlaceholder(b) {
 			return false
 		}
 		batches = rest
