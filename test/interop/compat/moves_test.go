@@ -79,6 +79,11 @@ func alterReplicaLogDirs(c *client) {
 
 	alter("a move", to("2", "moved", 0))
 	await("the first batch is copied", 0, "2", true)
+	// Kafka's ReplicaAlterLogDirsThread counts a batch for the throttle only after the batch has become visible, and
+	// never counts it if the move is redirected in between. Starting another move waits for that thread's lock.
+	c.callUnrecorded(&kmsg.AlterReplicaLogDirsRequest{
+		Version: 2, Dirs: []kmsg.AlterReplicaLogDirsRequestDir{to("2", "moved", 1)},
+	})
 	c.call("the move is throttled", describe(0))
 	alter("redirect the move", to("", "moved", 0))
 	c.call("the move restarts", describe(0))
