@@ -65,7 +65,7 @@ var remoteKeys = []Key{
 		Validator:  atLeast(1),
 		Importance: Low,
 		Dynamic:    ClusterWide,
-		Doc:        "The size in bytes of the local disk cache for the indexes of remote segments.",
+		Doc:        "The memory in bytes for the indexes of remote segments. Moldau uses 256 KiB to 64 MiB.",
 	},
 	{
 		Name:       "remote.log.index.file.cache.ttl.ms",

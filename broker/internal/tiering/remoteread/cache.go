@@ -45,6 +45,10 @@ const (
 	minCost = 64 << 10
 	// maxIndexBytes caps the memory for chunk tables and transaction indexes. Kafka's setting is meant for a disk.
 	maxIndexBytes = 64 << 20
+	// minIndexBytes is the lower limit of that memory. With less, the indexes of one fetch could evict each other.
+	minIndexBytes = 256 << 10
+	// entryOverhead is the number of bytes that an entry in memory counts for, in addition to its value.
+	entryOverhead = 1 << 10
 	maxOpenFiles  = 128
 	// A failure is returned to readers for failureTTL, and damage for damageTTL, before the download is repeated.
 	failureTTL = time.Second
@@ -63,6 +67,7 @@ type Cache struct {
 	// indexDownloads is a separate pool, because the download of a chunk waits for an index.
 	indexDownloads slots.Pool
 	indexRequests  atomic.Int64
+	emptied        *segmentSet // emptied holds the segments that are known to have only placeholders.
 	ctx            context.Context
 	cancel         context.CancelFunc
 	loaders        sync.WaitGroup
@@ -167,6 +172,7 @@ func New(o Options) (*Cache, error) {
 		dir:       segment.NewDir(o.FS, o.Dir, segment.NewHandles(maxOpenFiles)),
 		throttle:  throttle.New(),
 		downloads: slots.New(func() int { return o.Config().Readers }),
+		emptied:   &segmentSet{ids: map[kafka.UUID]bool{}},
 		entries:   map[key]*entry{},
 	}
 	c.indexDownloads = slots.New(func() int { return o.Config().Readers })
@@ -197,7 +203,7 @@ func (c *Cache) IndexDownloads() int64 { return c.indexRequests.Load() }
 // Trim enforces the size limits. It must be called periodically, to free the chunks that no consumer has read.
 func (c *Cache) Trim() {
 	settings := c.opts.Config()
-	c.evict(unreadTTL, settings.CacheBytes, min(settings.IndexCacheBytes, maxIndexBytes))
+	c.evict(unreadTTL, settings.CacheBytes, min(max(settings.IndexCacheBytes, minIndexBytes), maxIndexBytes))
 }
 
 // Clear evicts all loaded entries, for example to free space on a full disk.
@@ -284,8 +290,7 @@ func (c *Cache) startLocked(k key, load loader, onLoadedLocked func(*entry)) *en
 		if e.list == &c.unread && err == nil {
 			e.moveTo(&c.unread, max(size, minCost))
 		} else {
-			const overhead = 1 << 10
-			e.moveTo(&c.memory, size+overhead)
+			e.moveTo(&c.memory, size+entryOverhead)
 		}
 		if onLoadedLocked != nil {
 			onLoadedLocked(e)

@@ -120,18 +120,6 @@ func (c *Cache) Read(l *Log, q Query) (result Result, err error) {
 	return Result{}, nil
 }
 
-// canSkip reports whether the only chunk of a piece has been evicted, and had only placeholders.
-//
-// A consumer's fetch passes over placeholders, and starts again at its own offset after each download. If it downloaded
-// such chunks again, it could never pass more of them than the cache holds. A cached chunk is not skipped, because it
-// would then count as unread and delay further downloads.
-func (c *Cache) canSkip(piece remotemeta.Piece) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	table, err := resultLocked[*chunkTable](c.entries[key{segment: piece.ID, part: tablePart}], nil)
-	return err == nil && table.isEmptied.Load() && c.entries[position{piece: piece}.key()] == nil
-}
-
 // eachChunk calls visit for the chunks of a piece, from the one that has the given offset, until it returns false.
 func (c *Cache) eachChunk(
 	l *Log, piece remotemeta.Piece, from kafka.Offset, visit func(position, *chunk) (more bool, err error),
@@ -301,7 +289,7 @@ func (c *Cache) download(ctx context.Context, p remotemeta.Partition, at positio
 		return cacheError(ch.records.Append(batches, chunkLimits))
 	})
 	if err == nil && isEmptied {
-		table.isEmptied.Store(true)
+		c.emptied.add(at.piece.Segment)
 	}
 	if IsDamage(err) && ch.records.Size() > 0 {
 		ch.damage, err = err, nil // Consumers can still read up to the damage.
@@ -322,18 +310,6 @@ func mayBeTransactional(batches []byte) bool {
 		batches = rest
 	}
 	return false
-}
-
-// arePlaceholders reports whether all batches are placeholders.
-func arePlaceholders(batches []byte) bool {
-	for len(batches) > 0 {
-		b, rest, err := record.Read(batches)
-		if err != nil || !segment.IsPlaceholder(b) {
-			return false
-		}
-		batches = rest
-	}
-	return true
 }
 
 // cacheError hides the cause of an error of the cache's disk from IsDamage. It returns nil if err is nil.

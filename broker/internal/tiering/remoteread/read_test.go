@@ -3,6 +3,7 @@ package remoteread
 import (
 	"bytes"
 	"context"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -182,12 +183,13 @@ func TestMoreConsumersThanChunksAllMakeProgress(t *testing.T) {
 	})
 }
 
-// A fetch starts again at its offset after each download, so it must not need all the chunks that it has passed.
+// A fetch starts again at its offset after each download, so it must not need the chunks or tables it has passed.
 func TestReadPassesMoreEmptiedSegmentsThanTheCacheHolds(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		const emptied = 3 * cacheBytes / minCost
+		const emptied = 3 * max(cacheBytes/minCost, minIndexBytes/entryOverhead) / 2
 		f := newCompactedFixture(t, emptied, emptied+1, 1)
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		f.opts.Config().IndexCacheBytes = 1
+		ctx, cancel := context.WithTimeout(t.Context(), emptied*10*latency)
 		defer cancel()
 		// A read that ends before the first record gets the last placeholder, so that the consumer can advance.
 		for _, upTo := range []kafka.Offset{emptied + 1, emptied} {
@@ -203,6 +205,21 @@ func TestReadPassesMoreEmptiedSegmentsThanTheCacheHolds(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestSegmentSetKeepsASegmentAsLongAsItsMetadata(t *testing.T) {
+	set := &segmentSet{ids: map[kafka.UUID]bool{}}
+	kept, deleted := &remotemeta.Segment{ID: kafka.NewUUID()}, kafka.NewUUID()
+	set.add(kept)
+	set.add(&remotemeta.Segment{ID: deleted})
+	must.Eventually(t, "the deleted segment has left the set", func() bool {
+		runtime.GC()
+		return !set.has(deleted)
+	})
+	if !set.has(kept.ID) {
+		t.Error("a segment that still exists has left the set")
+	}
+	runtime.KeepAlive(kept)
 }
 
 // A replica that has copied a compacted log may not know a transaction whose marker it has on disk.

@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"math"
 	"sort"
-	"sync/atomic"
 
 	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
@@ -235,8 +234,6 @@ func (s *Segment) checkFirstBatch(part span, batches []byte) error {
 type chunkTable struct {
 	segment *Segment
 	starts  []segment.Boundary
-	// isEmptied is set once a download has shown that compaction has left only placeholders in the segment.
-	isEmptied atomic.Bool
 }
 
 func (s *Segment) chunkTable(ctx context.Context) (*chunkTable, error) {
