@@ -71,7 +71,7 @@ func (c *testCluster) configure(quorum func(controllers []string) string, overri
 				"listeners=PLAINTEXT://" + c.addresses[i] + ",CONTROLLER://" + c.controllers[i],
 				quorum(c.controllers), "moldau.http.listener=", "log.dirs=/data",
 			}, overrides...),
-		}, nodehooks.Hooks{FS: memfs.New()}))
+		}, nodehooks.Hooks{FS: memfs.New(), FirstElectionTimeout: 200 * time.Millisecond}))
 	}
 }
 

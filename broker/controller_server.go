@@ -119,6 +119,7 @@ func (c *controllerServer) openQuorum() (err error) {
 		MaxIdleInterval:    b.MetadataMaxIdleInterval,
 		ElectionTimeout:    b.ControllerQuorumElectionTimeout,
 
+		FirstElectionTimeout: s.cfg.hooks.FirstElectionTimeout,
 		OnlyVoterWritesNoOps: s.static.Origin("metadata.max.idle.interval.ms") != "",
 	})
 	if err != nil {

@@ -81,7 +81,7 @@ func (b *Broker) start() error {
 		Listen:    tracker.Listen,
 		Dial:      tracker.Dial,
 		Intercept: b.intercept,
-	}, nodehooks.Hooks{FS: b.disk.fileSystem()}))
+	}, nodehooks.Hooks{FS: b.disk.fileSystem(), FirstElectionTimeout: 200 * time.Millisecond}))
 	if err != nil {
 		return fmt.Errorf("start the broker: %w", err)
 	}

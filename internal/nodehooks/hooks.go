@@ -22,6 +22,9 @@ type Hooks struct {
 	OpenLocalStores localstore.Opener
 	// SystemClock, if not nil, replaces time.Now as the system clock of delay topics, so that tests can make it jump.
 	SystemClock func() time.Time
+	// FirstElectionTimeout, if not 0, is the election timeout of a controller that has not seen an epoch. It lets a
+	// test cluster start quickly, and is not safe in production.
+	FirstElectionTimeout time.Duration
 	// Services are the HTTP services that the node hosts, such as the schema registry. The caller supplies them, so
 	// that programs that do not use them do not link their code.
 	Services service.Services

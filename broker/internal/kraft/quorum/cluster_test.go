@@ -25,6 +25,8 @@ import (
 type testTransport struct {
 	mu    sync.Mutex // Guards nodes.
 	nodes map[kafka.NodeID]*runningQuorum
+
+	firstElectionTimeout time.Duration
 }
 
 func (n *testTransport) node(id kafka.NodeID) *runningQuorum {
@@ -66,6 +68,7 @@ func (n *testTransport) start(t *testing.T, voter Voter, fsys *memfs.FS) *runnin
 		FS: fsys, Dir: testDir, NodeID: voter.ID, DirectoryID: voter.DirectoryID, Core: testCore(t, voter.ID),
 		Bootstrap: metadata.BootstrapRecords(metadata.NewestMetadataVersion), Transport: n,
 		SegmentBytes: 2_000, SnapshotBytes: 3_000, RetentionBytes: 4_000, MaxIdleInterval: 500 * time.Millisecond,
+		FirstElectionTimeout: n.firstElectionTimeout,
 	})
 	n.set(voter.ID, q)
 	return q
@@ -75,6 +78,12 @@ func (n *testTransport) start(t *testing.T, voter Voter, fsys *memfs.FS) *runnin
 func startThreeVoters(t *testing.T) (*testTransport, *runningQuorum) {
 	t.Helper()
 	n := &testTransport{nodes: map[kafka.NodeID]*runningQuorum{}}
+	return n, n.startVoters(t)
+}
+
+// startVoters formats and starts three voters, and returns the active controller.
+func (n *testTransport) startVoters(t *testing.T) *runningQuorum {
+	t.Helper()
 	for _, v := range simVoters() {
 		disk := memfs.New()
 		must.OK(t, disk.MkdirAll(testDir, 0o755))
@@ -82,7 +91,7 @@ func startThreeVoters(t *testing.T) (*testTransport, *runningQuorum) {
 		n.start(t, v, disk)
 		time.Sleep(time.Millisecond) // Clocks that tick at the same instant could split the votes.
 	}
-	return n, n.leader(t)
+	return n.leader(t)
 }
 
 // leader waits until a running node is the active controller, and returns it.
@@ -345,11 +354,22 @@ func TestVoterWithNewDiskCatchesUp(t *testing.T) {
 	})
 }
 
-// A new quorum does not wait for an election timeout, but its first leader gets the full timeout.
-func TestFirstElectionIsPrompt(t *testing.T) {
+// Voters that were formatted by mistake must not start an election sooner than a voter that has the metadata.
+func TestEmptyVotersWaitForTheElectionTimeout(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		began := time.Now()
-		n, leader := startThreeVoters(t)
+		startThreeVoters(t)
+		if took := time.Since(began); took < defaultElectionTimeout {
+			t.Errorf("the first leader is active after only %v", took)
+		}
+	})
+}
+
+func TestFirstElectionTimeoutAppliesOnlyToTheFirstElection(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		began := time.Now()
+		n := &testTransport{nodes: map[kafka.NodeID]*runningQuorum{}, firstElectionTimeout: 200 * time.Millisecond}
+		leader := n.startVoters(t)
 		if took := time.Since(began); took >= defaultElectionTimeout {
 			t.Errorf("the first leader is active after %v", took)
 		}
@@ -358,7 +378,7 @@ func TestFirstElectionIsPrompt(t *testing.T) {
 				n.stop(t, n.node(v.ID))
 			}
 		}
-		time.Sleep(3 * firstElectionTimeout)
+		time.Sleep(3 * n.firstElectionTimeout)
 		if !leader.IsActive() {
 			t.Error("the leader has resigned before its election timeout")
 		}

@@ -60,8 +60,12 @@ type Options struct {
 	// explicitly. No other voter reads them, and an idle node then does not sync its disk twice per second.
 	OnlyVoterWritesNoOps bool
 	// ElectionTimeout is controller.quorum.election.timeout.ms. A follower starts an election after one to two timeouts
-	// without a message from the leader. The first election of a cluster starts sooner: see firstElectionTimeout.
+	// without a message from the leader.
 	ElectionTimeout time.Duration
+	// FirstElectionTimeout, if not 0, replaces ElectionTimeout until the node has seen an epoch. It lets test clusters
+	// start quickly. Production nodes must not set it: voters that were formatted by mistake would then elect one of
+	// themselves before the voter with the metadata starts its election.
+	FirstElectionTimeout time.Duration
 
 	// entryBytes overrides raft's size limits, so that tests can make raft split entries in the middle of a batch.
 	entryBytes uint64

@@ -50,14 +50,10 @@ func (c *raftClock) take(now time.Time) int {
 	return min(int(elapsed), c.batch)
 }
 
-// firstElectionTimeout limits the election timeout of a node that has not seen any epoch yet. A new cluster has no
-// leader to wait for. In an existing cluster, the node's pre-votes do not disturb the leader.
-const firstElectionTimeout = 200 * time.Millisecond
-
 // electionTimeout returns the timeout that applies now.
 func (q *Quorum) electionTimeout() time.Duration {
-	if q.node.BasicStatus().HardState.GetTerm() == 0 {
-		return min(q.o.ElectionTimeout, firstElectionTimeout)
+	if q.o.FirstElectionTimeout > 0 && q.node.BasicStatus().HardState.GetTerm() == 0 {
+		return q.o.FirstElectionTimeout
 	}
 	return q.o.ElectionTimeout
 }
