@@ -4,7 +4,9 @@ GO        ?= go
 # All targets compile with the same settings. The user's own flags come last, so they take precedence.
 export GO
 export CGO_ENABLED := 0
-export GOFLAGS     := $(shell sh tools/goflags.sh) $(shell $(GO) env GOFLAGS)
+SETTINGS  := $(shell BUILD_CPUS='$(BUILD_CPUS)' BUILD_MEMORY_MIB='$(BUILD_MEMORY_MIB)' sh tools/goflags.sh)
+override GOFLAGS := $(or $(SETTINGS),$(error tools/goflags.sh failed)) $(or $(GOFLAGS),$(shell $(GO) env GOFLAGS))
+export GOFLAGS
 LINT      := bin/golangci-lint
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 COMMIT    := $(if $(wildcard .git),$(shell git describe --always --dirty --abbrev=12 --exclude '*' 2>/dev/null))
@@ -28,7 +30,7 @@ ALL_SERVERS := $(DATABASES) $(patsubst %,$(CONNECT_SERVERS)/%/complete,mysql mon
 export MOLDAU_CONTEXT_DIR := $(CURDIR)/bin/contexts
 unexport MOLDAU_CONTEXT
 # SKIP is a pattern of the tests to leave out, as in go test -skip.
-GOTEST    := $(GO) test $(if $(SKIP),-skip '$(SKIP)')
+GOTEST    := $(GO) test$(if $(SKIP), -skip '$(SKIP)')
 # The go command and most tests allocate a lot of short-lived memory, so they save CPU time if they collect garbage less
 # often. The targets that run the binary do not use this, because Moldau must run with its default settings.
 LESS_GC   := GOGC=400 GOMEMLIMIT=600MiB
@@ -36,7 +38,7 @@ LESS_GC   := GOGC=400 GOMEMLIMIT=600MiB
 E2E       := $(GOTEST) -tags e2e
 SYNCTEST  := $(GOTEST) -tags synctests
 RACETEST  := CGO_ENABLED=1 $(GOTEST) -race
-BINARY    := -binary $(CURDIR)/bin/moldau
+BINARY    := -binary '$(CURDIR)/bin/moldau'
 # $(call tagged,TAG,DIRS) expands to the arguments of go test that select only the tests that need the build tag. The
 # other tests in those directories already run in `make test`.
 tagged     = $(2) -run '^($(shell grep -l '^//go:build $(1)' $(2:%=%/*_test.go) | \
@@ -66,14 +68,16 @@ build: ### build the static binary bin/moldau
 
 test: $(if $(PACKAGES),,build) ### test every package, or those in PACKAGES
 	@$(if $(PACKAGES),,echo 'Testing every package. The first run takes 4 to 10 minutes on two cores.')
-	$(LESS_GC) $(GO) test $(or $(PACKAGES),./...)
+	$(LESS_GC) $(GOTEST) $(or $(PACKAGES),./...)
 
-# test/affected explains how the packages are selected.
+# Go's test cache knows the code and the files that each test uses, so it runs only the affected tests again. The loop
+# hides the other packages. test/affected selects the packages to lint.
 check: $(LINT) ### test and lint the packages that your change affects; BASE is the commit to compare with
-	@packages=$$($(GO) run ./test/affected test $(BASE)) && \
-	  if [ -z "$$packages" ]; then echo 'Nothing has changed. To check the last commit, add BASE=HEAD~1.'; \
-	  else echo Testing $$(echo $$packages | wc -w) packages; $(LESS_GC) $(GO) test $$packages; fi
-	@packages=$$($(GO) run ./test/affected lint $(BASE)) && \
+	@echo 'Testing the packages that have changed since their tests last passed'
+	@{ $(LESS_GC) $(GOTEST) ./... && echo 'All tests pass'; } | { while IFS= read -r line; do \
+	  case $$line in ok*'(cached)'* | *'[no test files]') ;; *) printf '%s\n' "$$line" ;; esac; last=$$line; done; \
+	  [ "$$last" = 'All tests pass' ]; }
+	@packages=$$($(GO) run ./test/affected $(BASE)) && \
 	  if [ -n "$$packages" ]; then echo Linting $$(echo $$packages | wc -w) packages; $(LINT) run $$packages; fi
 
 budgets: build ### print the budgets of speed, size and build time beside their values (Linux)

@@ -7,6 +7,11 @@ GO=${GO:-go}
 package=$1
 shift
 
+if ! command -v "$GO" >/dev/null; then
+  echo "The command '$GO' was not found. Install Go 1.26 or later, and add it to PATH." >&2
+  exit 1
+fi
+
 stale=$("$GO" list -deps -f '{{if .Stale}}x{{end}}' "$package")
 total=$(($(echo "$stale" | wc -w)))
 [ "$total" -ge 100 ] || exec "$GO" build "$@" "$package"

@@ -31,6 +31,11 @@ else
 fi
 cpus=${BUILD_CPUS:-$cpus}
 memory=${BUILD_MEMORY_MIB:-$memory}
+case $cpus$memory in *[!0-9]*)
+  echo "BUILD_CPUS and BUILD_MEMORY_MIB must be whole numbers, such as 2 and 2048. They are $cpus and $memory." >&2
+  exit 2
+  ;;
+esac
 
 # The compilers and linkers together get half of the memory, but each gets at least 900 MiB. They collect garbage only
 # near that limit.

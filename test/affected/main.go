@@ -1,12 +1,11 @@
-// Command affected prints the packages that "make check" tests or lints after a change.
+// Command affected prints the packages that "make check" lints after a change.
 //
 // Usage:
 //
-//	affected test|lint [BASE]
+//	affected [BASE]
 //
-// The change is the difference between the working tree, including new files, and the commit BASE. By default, BASE is
-// the merge base of the branch and its upstream branch, or HEAD if it has no upstream. Run the command in the root of
-// the repository.
+// The change is the difference between the working tree, including new files, and the merge base of HEAD and BASE. By
+// default, BASE is origin/main, or main if that does not exist. Run the command in the root of the repository.
 package main
 
 import (
@@ -28,33 +27,40 @@ func main() {
 }
 
 func run(ctx context.Context, args []string) error {
-	if len(args) < 1 || len(args) > 2 || args[0] != "test" && args[0] != "lint" {
-		return errors.New("usage: affected test|lint [BASE]")
+	if len(args) > 1 {
+		return errors.New("usage: affected [BASE]")
 	}
-	base := "HEAD"
-	if len(args) == 2 {
-		base = args[1]
-	} else if fork, err := output(ctx, "git", "merge-base", "HEAD", "@{upstream}"); err == nil {
-		base = strings.TrimSpace(string(fork))
+	base, err := findBase(ctx, args)
+	if err != nil {
+		return fmt.Errorf("find the commit to compare with: %w. Set BASE in a Git clone, or run make lint", err)
 	}
 	files, err := changedFiles(ctx, base)
 	if err != nil {
 		return err
 	}
-	selectPackages := module.toTest
-	tags := ""
-	if args[0] == "lint" {
-		selectPackages = module.toLint
-		tags = "e2e,planted" // These are the tags in .golangci.yml.
-	}
-	m, err := loadModule(ctx, tags)
+	fmt.Fprintf(os.Stderr, "Files changed since commit %.8s: %d\n", base, len(files))
+	packages, err := listPackages(ctx)
 	if err != nil {
 		return err
 	}
-	for _, dir := range selectPackages(m, files) {
+	for _, dir := range toLint(packages, files) {
 		fmt.Println("./" + dir)
 	}
 	return nil
+}
+
+// findBase returns the merge base of HEAD and the first of the branches that exists. The default is the main branch.
+func findBase(ctx context.Context, branches []string) (_ string, err error) {
+	if len(branches) == 0 {
+		branches = []string{"origin/main", "main"}
+	}
+	var commit []byte
+	for _, branch := range branches {
+		if commit, err = output(ctx, "git", "merge-base", "HEAD", branch); err == nil {
+			break
+		}
+	}
+	return strings.TrimSpace(string(commit)), err
 }
 
 // changedFiles returns the files that were added, changed or deleted since the commit base.
@@ -67,17 +73,17 @@ func changedFiles(ctx context.Context, base string) ([]string, error) {
 	return strings.FieldsFunc(string(changed)+string(added), func(r rune) bool { return r == 0 }), err
 }
 
-func loadModule(ctx context.Context, tags string) (module, error) {
-	m := module{files: os.DirFS("."), packages: map[string]*pkg{}}
-	// With -e, a broken package is listed too. Its tests then report the error.
-	listing, err := output(ctx, "go", "list", "-e", "-tags="+tags,
-		"-json=ImportPath,Imports,TestImports,XTestImports,TestGoFiles,XTestGoFiles,EmbedPatterns", "./...")
+func listPackages(ctx context.Context) ([]pkg, error) {
+	// With -e, a broken package is listed too. The tags are those in .golangci.yml.
+	listing, err := output(ctx, "go", "list", "-e", "-tags=e2e,planted",
+		"-json=ImportPath,Imports,TestImports,XTestImports", "./...")
+	var packages []pkg
 	for decoder := json.NewDecoder(bytes.NewReader(listing)); err == nil && decoder.More(); {
-		p := new(pkg)
-		err = decoder.Decode(p)
-		m.packages[dirOf(p.ImportPath)] = p
+		var p pkg
+		err = decoder.Decode(&p)
+		packages = append(packages, p)
 	}
-	return m, err
+	return packages, err
 }
 
 func output(ctx context.Context, name string, args ...string) ([]byte, error) {

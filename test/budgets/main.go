@@ -8,7 +8,7 @@
 // so they run only if an argument names them, and test/budgets/recorded.json keeps their last results. They measure
 // a clone of HEAD:
 //
-//	build   "make build" and "make test" with an empty build cache, in turns with the commands of release 0.3.0
+//	build   "make build" and "make test" with an empty build cache, compared with the commands of release 0.3.0
 //	ci      .ci/run with empty caches of the compiler and the linters, and then again in a second clone
 //
 // The exit status is 1 if a budget is exceeded or a value is unknown.
@@ -41,8 +41,8 @@ var budgets = []budget{
 	{"start", "Process start to first acknowledged record", 100, "%.0f ms"},
 	{"idle-rss", "Idle resident memory of one node", 48, "%.1f MiB"},
 	{"size", "Stripped binary", 100, "%.1f MB"},
-	{"build", "CPU time of the first make build, relative to 0.3.0", 0.6, "%.2f"},
-	{"test", "CPU time of make test after it, relative to 0.3.0", 0.6, "%.2f"},
+	{"build", "CPU time of the first make build, relative to 0.3.0", 0.6, "%.3f"},
+	{"test", "CPU time of make test after it, relative to 0.3.0", 0.6, "%.3f"},
 	{"ci-warm", ".ci/run with warm caches", 35, "%.1f min"},
 	{"ci-cold", ".ci/run with cold caches", 55, "%.1f min"},
 	{"heavy", "Cloud, Parquet and database imports of the public packages", 0, "%.0f"},

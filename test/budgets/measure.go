@@ -70,7 +70,8 @@ func measureNode(ctx context.Context, dir string) (map[string]float64, error) {
 	return medians, err
 }
 
-// measureBuild returns the ratio of the builds even if the tests fail or are interrupted.
+// measureBuild returns the CPU times of the first build and of the first tests, relative to those of the baseline. It
+// returns the ratio of the builds even if the tests fail or are interrupted.
 func measureBuild(ctx context.Context, dir string) (map[string]float64, error) {
 	old := clone{dir: dir + "/old", cache: dir + "/old-cache", commit: baseline}
 	head := clone{dir: dir + "/new", cache: dir + "/new-cache", commit: "HEAD"}

@@ -16,8 +16,8 @@ type turn struct {
 	length time.Duration
 }
 
-// runInTurns runs the commands to their ends, and returns the CPU time of each, including that of its child processes.
-// Only one command runs at a time, and the others are stopped.
+// runInTurns runs the commands until all have exited. It returns the CPU time of each, including that of its child
+// processes. Only one command runs at a time, and the others are stopped.
 //
 // The speed of a virtual machine can change by a third within minutes. Commands that run one after the other can
 // therefore not be compared, but commands that take short turns see the same changes.
