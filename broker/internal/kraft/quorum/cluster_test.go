@@ -151,9 +151,7 @@ func TestThreeVotersFailOverAndCatchUpFromSnapshot(t *testing.T) {
 		// The leader stops without a transfer, and the other two voters continue.
 		n.stop(t, second)
 		third := n.leader(t)
-		for i := range 100 {
-			mustDo(t, third, setConfig(fmt.Sprintf("k%d", i), "v"))
-		}
+		fillLog(t, third, 100)
 		time.Sleep(time.Second)
 		if third.log.records.LogStartOffset() == 0 {
 			t.Fatal("the start of the log was not deleted")

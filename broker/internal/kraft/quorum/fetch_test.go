@@ -2,7 +2,6 @@ package quorum
 
 import (
 	"errors"
-	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -97,10 +96,7 @@ func TestFetchRedirectsToSnapshot(t *testing.T) {
 		o.SnapshotBytes = 3_000
 		o.RetentionBytes = 4_000
 		q := start(t, o)
-		for i := range 200 {
-			mustDo(t, q, setConfig(fmt.Sprint("k", i), "v"))
-		}
-		synctest.Wait()
+		fillLog(t, q, 200)
 		newest := q.Snapshots.Newest().ID
 		if q.log.records.LogStartOffset() == 0 || newest.Offset == 0 {
 			t.Fatal("the start of the log was not deleted")

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -134,6 +135,16 @@ func mustDo(t testing.TB, q *runningQuorum, op Operation) any {
 		t.Fatalf("Do: %v", err)
 	}
 	return response
+}
+
+// fillLog commits n records in a bubble. After each, it waits for the snapshot writer, because no snapshot is scheduled
+// while another one is pending.
+func fillLog(t *testing.T, q *runningQuorum, n int) {
+	t.Helper()
+	for i := range n {
+		mustDo(t, q, setConfig(fmt.Sprint("k", i), "v"))
+		synctest.Wait()
+	}
 }
 
 func TestSingleVoterCommitsAndSurvivesRestart(t *testing.T) {
