@@ -8,7 +8,10 @@ import (
 	"net/netip"
 	"strings"
 	"sync"
+	"syscall"
+	"time"
 
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/base/simnet"
 	"moldau.dev/moldau/internal/base/testport"
 )
@@ -71,7 +74,14 @@ func (p *endpoint) listen(ctx context.Context, network, address string) (net.Lis
 	if onVirtualNetwork(address) {
 		return p.host.Listen(ctx, network, address)
 	}
-	return new(net.ListenConfig).Listen(ctx, network, address)
+	// The reserved port can be in use for a moment after a restart. If another test is starting a program, its child
+	// process holds a copy of the old listening socket between fork and exec.
+	for {
+		l, err := new(net.ListenConfig).Listen(ctx, network, address)
+		if address != p.kafka || !errors.Is(err, syscall.EADDRINUSE) || pause.For(ctx, 10*time.Millisecond) != nil {
+			return l, err
+		}
+	}
 }
 
 func (p *endpoint) dial(ctx context.Context, network, address string) (net.Conn, error) {
