@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -41,6 +40,7 @@ import (
 	"moldau.dev/moldau/broker/internal/tables"
 	"moldau.dev/moldau/broker/internal/tiering"
 	"moldau.dev/moldau/broker/internal/txn"
+	"moldau.dev/moldau/internal/base/locked"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/extension"
@@ -86,7 +86,7 @@ type brokerServer struct {
 	producerConfig producerstate.Config
 	refresher      records.Refresher
 	// failedDirs is the set of the IDs of offline log directories.
-	failedDirs sync.Map
+	failedDirs locked.Map[kafka.UUID, bool]
 }
 
 // startBrokerServer registers the broker, recovers its logs, and returns when the broker serves clients.
@@ -234,11 +234,8 @@ func (b *brokerServer) assignment(tp kafka.TopicPartition) (topicID, dirID kafka
 // onDirFailure reports the offline log directories to the controller, and fails the node if none is left. It must not
 // block, because package storage calls it with locks held.
 func (b *brokerServer) onDirFailure(_ string, id kafka.UUID, err error) {
-	b.failedDirs.Store(id, struct{}{})
-	var offline []kafka.UUID
-	for id := range b.failedDirs.Range {
-		offline = append(offline, id.(kafka.UUID))
-	}
+	b.failedDirs.Store(id, true)
+	offline := b.failedDirs.Keys()
 	b.lifecycle.SetOfflineDirs(offline)
 	if len(offline) == len(b.shared.static.Broker.LogDirs) {
 		b.shared.tasks.Fail(fmt.Errorf("all log directories have failed: %w", err))
@@ -318,7 +315,7 @@ func (b *brokerServer) startGroupCoordinator() {
 	s := b.shared
 	b.groups = group.NewService(group.Options{
 		NodeID:         s.nodeID(),
-		Log:            replica.CoordinatorLog{Manager: b.replicas},
+		Log:            replica.CoordinatorLog{Replicas: b.replicas},
 		Config:         func() group.Config { return group.ConfigOf(s.settings.Broker()) },
 		SharePersister: b.shares.Persister(),
 		Logger:         s.loggers.Logger(loggers.GroupCoordinator),

@@ -113,7 +113,7 @@ func (f *delayFixture) wantError(err, want error) {
 
 // stored returns the values and the header keys in a topic.
 func (f *delayFixture) stored(topic string) (all []string) {
-	log := replica.CoordinatorLog{Manager: f.broker.replicas}
+	log := replica.CoordinatorLog{Replicas: f.broker.replicas}
 	must.Get(log.Read(f.t.Context(), kafka.TopicPartition{Topic: topic}, func(b record.Batch) error {
 		for r := range b.Records(record.DefaultMaxDecompressed) {
 			text := string(r.Value)

@@ -13,6 +13,7 @@ import (
 	"moldau.dev/moldau/broker/internal/logdirs"
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/security/certs"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/version"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -61,7 +62,7 @@ func (r *nodeReports) Local() *nodetag.Report {
 	if b.IsBroker {
 		dirs = append(dirs, b.LogDirs...)
 	}
-	slices.Sort(dirs)
+	sorts.Sort(dirs)
 	for _, dir := range slices.Compact(dirs) {
 		report.Dirs = append(report.Dirs, logdirs.Describe(s.cfg.hooks.FS, dir))
 	}
@@ -82,7 +83,7 @@ func (r *nodeReports) certificates() (all []nodetag.Certificate) {
 	if https := r.shared.gateway.TLSContext(); https != nil {
 		inUse = append(inUse, certs.CertificatesOf("HTTP", https)...)
 	}
-	slices.SortStableFunc(inUse, func(a, b certs.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
+	sorts.SortStableFunc(inUse, func(a, b certs.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
 	for _, c := range inUse[:min(len(inUse), maxReportedCertificates)] {
 		all = append(all, nodetag.Certificate(c))
 	}

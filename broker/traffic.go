@@ -2,13 +2,12 @@ package broker
 
 import (
 	"context"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 )
 
@@ -18,7 +17,7 @@ func (b *brokerServer) describeTraffic(
 ) ([]storetag.TopicTraffic, error) {
 	byName, _ := b.replicas.TopicStats()
 	traffic := []storetag.TopicTraffic{}
-	for _, name := range slices.Sorted(maps.Keys(byName)) {
+	for _, name := range sorts.SortedKeys(byName) {
 		if s := byName[name]; rc.Allows(kmsg.ACLOperationDescribe, request.Topic(name)) {
 			traffic = append(traffic, storetag.TopicTraffic{
 				Topic: name, PeriodMs: time.Since(s.Since).Milliseconds(),

@@ -2,6 +2,7 @@ package connect
 
 import (
 	"context"
+	"fmt"
 	"math"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -20,13 +21,13 @@ type Client struct {
 	client  *kgo.Client
 }
 
-// NewClient returns a Client, which the caller must close.
-func (t *Task) NewClient() (*Client, error) {
-	client, err := t.Cluster.NewPrivilegedClient()
+// NewClient returns a Client for the cluster of a task, which is Task.Cluster. The caller must close the client.
+func NewClient(cluster Cluster) (*Client, error) {
+	client, err := NewPrivilegedClient(cluster)
 	if err != nil {
 		return nil, err
 	}
-	return &Client{t.Cluster, client}, nil
+	return &Client{cluster, client}, nil
 }
 
 // Produce writes records to existing topics, and waits until they are acknowledged. The key of a record selects its
@@ -72,4 +73,26 @@ func (c *Client) Close() { c.client.Close() }
 
 func (c *Client) authorize(ctx context.Context, operation kmsg.ACLOperation, topic string) error {
 	return c.cluster.Authorize(ctx, Permission{Operation: operation, Resource: kmsg.ACLResourceTypeTopic, Name: topic})
+}
+
+// NewPrivilegedClient returns a client for the cluster of a task. It has the permissions of the worker, not those of
+// the connector's creator. Use it only for what a [Client] cannot do, such as administration, and call
+// Cluster.Authorize before each action. Otherwise any user who may create the connector gains the worker's
+// permissions. The caller must close the client.
+func NewPrivilegedClient(cluster Cluster, opts ...kgo.Opt) (*kgo.Client, error) {
+	factory, ok := cluster.(ClientFactory)
+	if !ok {
+		return nil, fmt.Errorf("create a Kafka client: %T does not implement connect.ClientFactory", cluster)
+	}
+	return factory.NewPrivilegedClient(opts...)
+}
+
+// ClientFactory is a Cluster that can create Kafka clients. The Cluster of a worker and connecttest.OpenCluster
+// implement it. It is separate from Cluster, so that a connector without a client does not compile the generic types
+// of package kgo.
+type ClientFactory interface {
+	Cluster
+	// NewPrivilegedClient returns a client that has the permissions of the worker. The warning of the function
+	// [NewPrivilegedClient] applies.
+	NewPrivilegedClient(opts ...kgo.Opt) (*kgo.Client, error)
 }

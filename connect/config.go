@@ -3,11 +3,11 @@ package connect
 import (
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // Config holds the checked settings of a plug-in. Its getters return the default for a missing key, and the zero value
@@ -54,7 +54,7 @@ func NewConfig(settings []Setting, values map[string]string) (*Config, error) {
 		}
 		c.values[s.Name] = parsed
 	}
-	for _, key := range slices.Sorted(maps.Keys(values)) {
+	for _, key := range sorts.SortedKeys(values) {
 		switch s := Lookup(settings, key); {
 		case s == nil:
 			c.unknown = append(c.unknown, key)

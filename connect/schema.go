@@ -3,9 +3,10 @@ package connect
 import (
 	"bytes"
 	"fmt"
-	"maps"
 	"reflect"
 	"slices"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // Type is the physical type of a value. Each type has exactly one Go representation, and nil is the null value.
@@ -212,7 +213,7 @@ func Entries(value any) []MapEntry {
 		return entries
 	}
 	entries := make([]MapEntry, 0, len(m))
-	for _, key := range slices.Sorted(maps.Keys(m)) {
+	for _, key := range sorts.SortedKeys(m) {
 		entries = append(entries, MapEntry{key, m[key]})
 	}
 	return entries

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"net/netip"
 
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -56,14 +55,9 @@ func (noMonitor) SetGauge(string, float64)       {}
 func (noMonitor) ReportChange(string)            {}
 func (noMonitor) CountSkipped(SkipReason, int64) {}
 
-// Cluster lets a task use the worker's Kafka cluster. Most connectors do not need it, and [Task.NewClient] is enough
-// to read and write topics. Its methods are safe for concurrent use.
+// Cluster lets a task use the worker's Kafka cluster. Most connectors do not need it. To read and write topics, pass it
+// to [NewClient]. Its methods are safe for concurrent use.
 type Cluster interface {
-	// NewPrivilegedClient returns a client that has the permissions of the worker, not those of the connector's
-	// creator. Use it only for what a [Client] cannot do, such as administration, and call Authorize before each
-	// action. Otherwise any user who may create the connector gains the worker's permissions. The caller must close
-	// the client.
-	NewPrivilegedClient(opts ...kgo.Opt) (*kgo.Client, error)
 	// Authorize returns an error that names the missing ACL, unless the creator of the connector has the permission.
 	// It never allows writing to the topics in which the cluster, Connect and SQL store their state.
 	Authorize(ctx context.Context, p Permission) error

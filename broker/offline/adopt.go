@@ -9,7 +9,6 @@ import (
 	"maps"
 	"math"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -20,6 +19,7 @@ import (
 	"moldau.dev/moldau/broker/internal/settings"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -150,7 +150,7 @@ func (a *Adoption) collectTopics(ctx context.Context, found *logdirs.Contents) e
 	if err != nil {
 		return err
 	}
-	slices.SortFunc(strays, func(x, y storage.Content) int { return cmp.Compare(y.LogEndOffset, x.LogEndOffset) })
+	sorts.SortFunc(strays, func(x, y storage.Content) int { return cmp.Compare(y.LogEndOffset, x.LogEndOffset) })
 	for _, c := range strays {
 		other := byName[c.Partition.Topic]
 		if c.TopicID.IsZero() || c.LogEndOffset == 0 || c.NameIsTruncated() ||
@@ -195,7 +195,7 @@ func (t *AdoptedTopic) hasPartition(partition int32) bool {
 
 // summarize sorts the topics, computes their totals, and checks that their IDs are unique.
 func (a *Adoption) summarize(ctx context.Context, byName map[string]*AdoptedTopic) error {
-	slices.SortFunc(a.Topics, func(x, y *AdoptedTopic) int { return strings.Compare(x.Name, y.Name) })
+	sorts.SortFunc(a.Topics, func(x, y *AdoptedTopic) int { return strings.Compare(x.Name, y.Name) })
 	byID := map[kafka.UUID]*AdoptedTopic{}
 	for _, t := range a.Topics {
 		if t.Name == kafka.ConsumerOffsetsTopic || t.Name == kafka.TransactionStateTopic {
@@ -321,7 +321,7 @@ func (a *Adoption) records(now time.Time) []metadata.Record {
 		for p := range t.Partitions {
 			records = append(records, a.partitionRecord(t, p))
 		}
-		for _, name := range slices.Sorted(maps.Keys(t.Configs)) {
+		for _, name := range sorts.SortedKeys(t.Configs) {
 			value := t.Configs[name]
 			records = append(records, &metadata.ConfigRecord{
 				ResourceType: metadata.ResourceTopic,

@@ -13,6 +13,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -129,7 +130,7 @@ func scanDir(fsys vfs.FS, path string, report func(*Finding)) (*logDir, error) {
 			d.partitionDirs = append(d.partitionDirs, f)
 		}
 	}
-	slices.SortFunc(d.partitionDirs, func(a, b *partitionDir) int {
+	sorts.SortFunc(d.partitionDirs, func(a, b *partitionDir) int {
 		return cmp.Or(a.tp.Compare(b.tp), strings.Compare(a.path, b.path))
 	})
 	return d, nil
@@ -197,10 +198,10 @@ func scanPartitionDir(fsys vfs.FS, path string) (*partitionDir, error) {
 			}
 		}
 	}
-	slices.Sort(f.orphans)
-	slices.Sort(f.snapshots)
-	slices.SortFunc(f.segments, func(a, b *segmentFiles) int { return cmp.Compare(a.base, b.base) })
-	slices.SortFunc(f.metadataSnapshots, func(a, b metadataSnapshot) int {
+	sorts.Sort(f.orphans)
+	sorts.Sort(f.snapshots)
+	sorts.SortFunc(f.segments, func(a, b *segmentFiles) int { return cmp.Compare(a.base, b.base) })
+	sorts.SortFunc(f.metadataSnapshots, func(a, b metadataSnapshot) int {
 		return cmp.Or(cmp.Compare(a.epoch, b.epoch), cmp.Compare(a.offset, b.offset))
 	})
 	return f, nil

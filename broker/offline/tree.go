@@ -3,11 +3,11 @@ package offline
 import (
 	"encoding/json"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // MetadataOptions controls the output of LoadMetadata.
@@ -164,7 +164,7 @@ func configsNode(im *metadata.Image, o MetadataOptions) *Node {
 			}
 			c.add(leaf(key, value))
 		}
-		slices.SortFunc(c.Children, func(a, b *Node) int { return strings.Compare(a.Name, b.Name) })
+		sorts.SortFunc(c.Children, func(a, b *Node) int { return strings.Compare(a.Name, b.Name) })
 		parent.add(c)
 	}
 	return n
@@ -185,7 +185,7 @@ func quotasNode(im *metadata.Image) *Node {
 		for key, value := range q.Values {
 			c.add(leaf(key, value))
 		}
-		slices.SortFunc(c.Children, func(a, b *Node) int { return strings.Compare(a.Name, b.Name) })
+		sorts.SortFunc(c.Children, func(a, b *Node) int { return strings.Compare(a.Name, b.Name) })
 		n.add(c)
 	}
 	return n

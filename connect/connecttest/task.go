@@ -181,7 +181,9 @@ func (m *Monitor) Gauge(name string) float64 {
 // package moldautest. They are needed only if the connector creates a client.
 type OpenCluster []string
 
-// NewPrivilegedClient implements connect.Cluster.
+var _ connect.ClientFactory = OpenCluster{}
+
+// NewPrivilegedClient implements connect.ClientFactory.
 func (c OpenCluster) NewPrivilegedClient(opts ...kgo.Opt) (*kgo.Client, error) {
 	if len(c) == 0 {
 		return nil, errors.New("the test has no broker: use connecttest.WithCluster")

@@ -3,8 +3,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"maps"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -12,6 +10,7 @@ import (
 	"moldau.dev/moldau/broker"
 	"moldau.dev/moldau/broker/offline"
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/kafka"
@@ -72,7 +71,7 @@ func (a *adoption) printPlan(found *offline.Adoption) error {
 	var ordinary, compacted []string
 	for _, t := range found.Topics {
 		var configs []string
-		for _, name := range slices.Sorted(maps.Keys(t.Configs)) {
+		for _, name := range sorts.SortedKeys(t.Configs) {
 			configs = append(configs, name+"="+t.Configs[name])
 		}
 		table.Row(t.Name, t.Partitions, t.Offsets, human.Bytes(t.Bytes), t.TopicID, strings.Join(configs, " "))

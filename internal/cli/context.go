@@ -3,12 +3,12 @@ package cli
 import (
 	"cmp"
 	"errors"
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/cli/contexts"
 )
@@ -347,7 +347,7 @@ func (c *contextCommands) newShow() *cobra.Command {
 			facts.Add("Cluster id", v.ClusterID)
 			facts.Add("Color", v.Color)
 			facts.Add("File", v.File)
-			for _, key := range slices.Sorted(maps.Keys(v.Properties)) {
+			for _, key := range sorts.SortedKeys(v.Properties) {
 				table.Row(key, cmdline.Printable(v.Properties[key]))
 			}
 			return c.out.Write(v, func() error { return errors.Join(facts.Write(), c.env.Printf(""), table.Write()) })

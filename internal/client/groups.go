@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // Group types, as reported by ListGroups but in lower case.
@@ -126,7 +128,7 @@ func DescribeGroups(ctx context.Context, cl *kgo.Client, groups ...*Group) error
 		}
 	}
 	for _, g := range groups {
-		slices.SortFunc(g.Members, func(a, b Member) int { return strings.Compare(a.Name(), b.Name()) })
+		sorts.SortFunc(g.Members, func(a, b Member) int { return strings.Compare(a.Name(), b.Name()) })
 	}
 	return errors.Join(d.failed...)
 }
@@ -343,7 +345,7 @@ func (a Assignment) add(name string, partitions []int32) {
 // sorted sorts each topic's partitions in place, removes duplicates, and returns the assignment.
 func (a Assignment) sorted() Assignment {
 	for name, partitions := range a {
-		slices.Sort(partitions)
+		sorts.Sort(partitions)
 		a[name] = slices.Compact(partitions)
 	}
 	return a

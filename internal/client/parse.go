@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // MaxListedPartitions is the maximum number of partitions that a list such as "0,3-5" may expand to. It prevents a
@@ -35,7 +37,7 @@ func ParsePartitions(text string) ([]int32, error) {
 			partitions = append(partitions, int32(n))
 		}
 	}
-	slices.Sort(partitions)
+	sorts.Sort(partitions)
 	return slices.Compact(partitions), nil
 }
 

@@ -4,11 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // Producer produces records and, like Kafka's producer, continues with the new topic if a topic is deleted and created
@@ -111,6 +112,6 @@ func (p *Producer) takeHeld() []heldRecord {
 	defer p.mu.Unlock()
 	held := p.held
 	p.held = nil
-	slices.SortFunc(held, func(a, b heldRecord) int { return cmp.Compare(a.number, b.number) })
+	sorts.SortFunc(held, func(a, b heldRecord) int { return cmp.Compare(a.number, b.number) })
 	return held
 }

@@ -2,12 +2,12 @@ package client
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/locked"
 	"moldau.dev/moldau/internal/base/pause"
 )
 
@@ -41,7 +41,7 @@ func refreshBrokers(cl *kgo.Client) {
 // SharedWatcher has the effect of WatchBrokers on many clients, which send no requests for it while the list of brokers
 // stays the same. The zero value is ready for use.
 type SharedWatcher struct {
-	clients sync.Map // The keys have the type *kgo.Client.
+	clients locked.Map[*kgo.Client, bool]
 }
 
 // Option returns the option that adds a client to the watcher until the client is closed.
@@ -49,7 +49,7 @@ func (w *SharedWatcher) Option() kgo.Opt { return kgo.WithHooks(w) }
 
 // OnNewClient implements kgo.HookNewClient.
 func (w *SharedWatcher) OnNewClient(cl *kgo.Client) {
-	w.clients.Store(cl, nil)
+	w.clients.Store(cl, true)
 	context.AfterFunc(cl.Context(), func() { w.clients.Delete(cl) })
 }
 
@@ -59,8 +59,7 @@ func (w *SharedWatcher) OnNewClient(cl *kgo.Client) {
 func (w *SharedWatcher) Run(ctx context.Context, reference *kgo.Client) {
 	for pause.For(ctx, watchInterval/4) == nil {
 		brokers := len(reference.DiscoveredBrokers())
-		for key := range w.clients.Range {
-			cl := key.(*kgo.Client)
+		for _, cl := range w.clients.Keys() {
 			if known := len(cl.DiscoveredBrokers()); known > 0 && brokers > 0 && known != brokers {
 				refreshBrokers(cl)
 			}

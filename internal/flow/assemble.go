@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"slices"
 	"strings"
 	"time"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/client/skips"
 	"moldau.dev/moldau/internal/kafka"
@@ -64,12 +64,12 @@ func assemble(f *facts) *Graph {
 	for _, name := range sortedKeys(f.connectors) {
 		a.addConnectorSkips(name, f.connectors[name])
 	}
-	slices.SortFunc(g.Unknown, func(a, b Gap) int { return strings.Compare(a.What, b.What) })
-	slices.SortFunc(g.Nodes, func(a, b *Node) int { return strings.Compare(a.ID, b.ID) })
-	slices.SortFunc(g.Edges, compareEdges)
+	sorts.SortFunc(g.Unknown, func(a, b Gap) int { return strings.Compare(a.What, b.What) })
+	sorts.SortFunc(g.Nodes, func(a, b *Node) int { return strings.Compare(a.ID, b.ID) })
+	sorts.SortFunc(g.Edges, compareEdges)
 	for _, n := range g.Nodes {
-		slices.SortFunc(n.in, compareEdges)
-		slices.SortFunc(n.out, compareEdges)
+		sorts.SortFunc(n.in, compareEdges)
+		sorts.SortFunc(n.out, compareEdges)
 	}
 	return g
 }
@@ -78,7 +78,7 @@ func compareEdges(a, b *Edge) int {
 	return cmp.Or(strings.Compare(a.From, b.From), strings.Compare(a.To, b.To))
 }
 
-func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
+func sortedKeys[V any](m map[string]V) []string { return sorts.SortedKeys(m) }
 
 // node returns the node with a kind and a name, and adds it if it is new.
 func (a *assembler) node(kind Kind, name string) *Node {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // Usage lists the readers and writers of a topic. Its JSON form is a public interface.
@@ -49,7 +50,7 @@ func (g *Graph) Impact(topic string, isDeleted func(*Node) bool) (phrases []stri
 	usage, isNamed := g.Usage(topic), map[*Node]bool{t: true}
 	uses := slices.DeleteFunc(slices.Concat(usage.Readers, usage.Writers), func(u Use) bool { return isGone(u.Node) })
 	// A long list is cut off, so the parts of pipelines precede plain clients.
-	slices.SortStableFunc(uses, func(a, b Use) int { return rank(a.Node, false) - rank(b.Node, false) })
+	sorts.SortStableFunc(uses, func(a, b Use) int { return rank(a.Node, false) - rank(b.Node, false) })
 	var broken []*Node
 	for _, u := range uses {
 		phrases, isNamed[u.Node] = append(phrases, u.phrase()), true

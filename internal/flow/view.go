@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // Filter selects a part of a Graph. The zero value selects everything that has a reader or a writer.
@@ -147,7 +149,7 @@ func (s selector) seeds(g *Graph) (seeds []*Node) {
 			seeds, ranks[n] = append(seeds, n), rank(n, term != "" && name == term)
 		}
 	}
-	slices.SortStableFunc(seeds, func(a, b *Node) int { return cmp.Compare(ranks[a], ranks[b]) })
+	sorts.SortStableFunc(seeds, func(a, b *Node) int { return cmp.Compare(ranks[a], ranks[b]) })
 	return seeds
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"moldau.dev/moldau/internal/base/admission"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/lake/columns"
 	"moldau.dev/moldau/internal/lake/datafile"
 	"moldau.dev/moldau/internal/lake/source"
@@ -325,7 +326,7 @@ func (g *merge) rewrite(files []*table.File, filter func(*table.File) *datafile.
 		if err != nil {
 			return err
 		}
-		slices.SortStableFunc(group, bySequence) // This keeps the rows roughly in the order of their offsets.
+		sorts.SortStableFunc(group, bySequence) // This keeps the rows roughly in the order of their offsets.
 		target := datafile.Target{
 			Dir:       g.table.Dir,
 			Draft:     g.draft,

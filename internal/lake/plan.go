@@ -3,10 +3,10 @@ package lake
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/lake/datafile"
 	"moldau.dev/moldau/internal/lake/table"
 )
@@ -34,7 +34,7 @@ func byLayout(files []*table.File) [][]*table.File {
 		groups[key] = append(groups[key], f)
 	}
 	var all [][]*table.File
-	for _, key := range slices.Sorted(maps.Keys(groups)) {
+	for _, key := range sorts.SortedKeys(groups) {
 		all = append(all, groups[key])
 	}
 	return all
@@ -68,7 +68,7 @@ func (l limits) planPacking(files []*table.File) (chosen []*table.File, more boo
 		if total >= l.mergeSize || len(chosen) >= l.mergeFiles {
 			return chosen, true
 		}
-		slices.SortStableFunc(group, func(a, b *table.File) int { return cmp.Compare(a.Size, b.Size) })
+		sorts.SortStableFunc(group, func(a, b *table.File) int { return cmp.Compare(a.Size, b.Size) })
 		var count int
 		var smaller, size int64
 		for i, f := range group {
@@ -111,7 +111,7 @@ func (l limits) planFolding(files []*table.File, isIdle bool) foldPlan {
 	var plan foldPlan
 	var keys, oldSize, recentSize int64
 	firstDelete := oldestDelete(files)
-	files = slices.SortedStableFunc(slices.Values(files), bySequence)
+	files = sorts.SortedStableFunc(slices.Values(files), bySequence)
 	for i, f := range files {
 		switch {
 		case f.IsDelete:

@@ -12,6 +12,7 @@ import (
 
 	"github.com/apache/iceberg-go"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/tableconfig"
 	"moldau.dev/moldau/internal/lake/columns"
 	"moldau.dev/moldau/internal/lake/datafile"
@@ -236,7 +237,7 @@ func builtinColumnsLast(all []iceberg.NestedField, mode tableconfig.Mode) []iceb
 	rank := func(c iceberg.NestedField) int {
 		return slices.IndexFunc(builtin, func(f row.Field) bool { return f.Name == c.Name })
 	}
-	slices.SortStableFunc(all, func(a, b iceberg.NestedField) int { return rank(a) - rank(b) })
+	sorts.SortStableFunc(all, func(a, b iceberg.NestedField) int { return rank(a) - rank(b) })
 	return all
 }
 

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"strings"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -132,7 +132,7 @@ func (d *differ) acls() {
 	for mirror, n := range kept {
 		d.warnf("pruning keeps %s that mirror %s may have copied", human.Count(n, "ACL"), mirror)
 	}
-	d.checkLockout(slices.SortedFunc(maps.Keys(result), acl.Binding.Compare))
+	d.checkLockout(sorts.SortedKeysFunc(result, acl.Binding.Compare))
 }
 
 // checkLockout records a problem if the ACLs after the plan take a permission on the cluster resource from a principal
@@ -261,7 +261,7 @@ func (e *exporter) acls() {
 	}
 	var groups []group
 	names := map[group][]string{}
-	for _, b := range slices.SortedFunc(maps.Keys(operations), acl.Binding.Compare) {
+	for _, b := range sorts.SortedKeysFunc(operations, acl.Binding.Compare) {
 		g := group{b, strings.Join(operations[b], ",")}
 		g.Name = ""
 		if isOnMirror(b) {
@@ -272,7 +272,7 @@ func (e *exporter) acls() {
 		}
 		names[g] = append(names[g], cmp.Or(strings.TrimPrefix(b.Name, g.Name), acl.Wildcard))
 	}
-	slices.SortStableFunc(groups, func(a, b group) int { return strings.Compare(a.Principal, b.Principal) })
+	sorts.SortStableFunc(groups, func(a, b group) int { return strings.Compare(a.Principal, b.Principal) })
 	e.manifest.ACLs = List[ACL]{}
 	for _, g := range groups {
 		for part := range slices.Chunk(names[g], maxExportedNames) {

@@ -5,6 +5,8 @@ import (
 	"context"
 	"fmt"
 	"slices"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // Options controls how a plan is made.
@@ -195,7 +197,7 @@ func diff(want *Manifest, have *state, opts Options) (*Plan, Problems) {
 			d.mirrors()
 		}
 	}
-	slices.SortStableFunc(d.Changes, func(a, b Change) int { return cmp.Compare(a.phase, b.phase) })
+	sorts.SortStableFunc(d.Changes, func(a, b Change) int { return cmp.Compare(a.phase, b.phase) })
 	return &d.Plan, d.Problems
 }
 

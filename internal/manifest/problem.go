@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/spelling"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka"
@@ -76,7 +76,7 @@ func (p *Problems) asError() error {
 	if len(*p) == 0 {
 		return nil
 	}
-	slices.SortStableFunc(*p, func(a, b *Problem) int {
+	sorts.SortStableFunc(*p, func(a, b *Problem) int {
 		return cmp.Or(cmp.Compare(a.Position.File, b.Position.File), cmp.Compare(a.Position.Line, b.Position.Line))
 	})
 	return slices.CompactFunc(*p, func(a, b *Problem) bool { return a.Error() == b.Error() })
@@ -104,4 +104,4 @@ func isAny(err error, targets ...error) bool {
 	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
 }
 
-func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
+func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return sorts.SortedKeys(m) }

@@ -3,11 +3,11 @@ package manifest
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client/admin"
 )
 
@@ -80,7 +80,7 @@ func (c *Cluster) readQuotas(ctx context.Context, s *state) error {
 
 // quotaEntities returns the entities that have quotas, in a fixed order.
 func (s *state) quotaEntities() []admin.QuotaEntity {
-	return slices.SortedFunc(maps.Keys(s.quotas), func(a, b admin.QuotaEntity) int {
+	return sorts.SortedKeysFunc(s.quotas, func(a, b admin.QuotaEntity) int {
 		return slices.Compare([]string{a.IP, a.User, a.ClientID}, []string{b.IP, b.User, b.ClientID})
 	})
 }

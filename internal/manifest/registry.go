@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/schema/registryclient"
 )
 
@@ -51,7 +51,7 @@ func (c *Cluster) readSchemas(ctx context.Context, s *state, declared []Schema) 
 		more = len(page) == schemaPageSize
 	}
 	for _, versions := range s.subjects {
-		slices.SortFunc(versions, func(a, b registeredSchema) int { return cmp.Compare(a.Version, b.Version) })
+		sorts.SortFunc(versions, func(a, b registeredSchema) int { return cmp.Compare(a.Version, b.Version) })
 	}
 	var subjects []string
 	for _, entry := range declared {

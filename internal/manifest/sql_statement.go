@@ -8,6 +8,7 @@ import (
 	"strings"
 	"unicode"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/syntax"
@@ -220,7 +221,7 @@ func sortProperties(properties []syntax.Property) {
 	for i := range properties {
 		properties[i].Name = strings.ToUpper(properties[i].Name)
 	}
-	slices.SortFunc(properties, func(a, b syntax.Property) int { return cmp.Compare(a.Name, b.Name) })
+	sorts.SortFunc(properties, func(a, b syntax.Property) int { return cmp.Compare(a.Name, b.Name) })
 }
 
 func (d *definition) useQuery(query *syntax.Select) {

@@ -6,11 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"regexp"
 	"slices"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka/extension/operations"
 	"moldau.dev/moldau/internal/security/scram"
@@ -136,7 +136,7 @@ func (c *Cluster) comparePasswords(ctx context.Context, s *state, users []User) 
 
 // credentialIDs returns the existing credentials, sorted by user and mechanism.
 func (s *state) credentialIDs() []credentialID {
-	return slices.SortedFunc(maps.Keys(s.users), func(a, b credentialID) int {
+	return sorts.SortedKeysFunc(s.users, func(a, b credentialID) int {
 		return cmp.Or(cmp.Compare(a.user, b.user), cmp.Compare(a.mechanism, b.mechanism))
 	})
 }

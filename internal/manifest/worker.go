@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/schema/registryclient"
 	"moldau.dev/moldau/internal/security/masking"
@@ -55,7 +56,7 @@ func (c *Cluster) readConnectors(ctx context.Context, s *state, declared []Conne
 			}
 		}
 	}
-	slices.Sort(classes)
+	sorts.Sort(classes)
 	return c.readPasswordKeys(ctx, s, slices.Compact(classes))
 }
 

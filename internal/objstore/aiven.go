@@ -3,10 +3,10 @@ package objstore
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"path/filepath"
-	"slices"
 	"strings"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 const backendKey = "storage.backend.class"
@@ -83,7 +83,7 @@ func simpleName(class string) string {
 // parameters. It fails if a storage.* key is unknown or names a different bucket or prefix. Other keys concern the
 // format of the objects, and are left to the caller.
 func (l *Location) ApplyAiven(config map[string]string) error {
-	for _, key := range slices.Sorted(maps.Keys(config)) {
+	for _, key := range sorts.SortedKeys(config) {
 		if value := strings.TrimSpace(config[key]); value != "" {
 			if err := l.applyAivenKey(key, value); err != nil {
 				return fmt.Errorf("invalid rsm.config.%s: %w", key, err)

@@ -4,13 +4,12 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"maps"
 	"net/url"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/vfs"
 )
 
@@ -200,10 +199,10 @@ func (l *Location) applyQuery(query string) error {
 			}
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(values)) {
+	for _, name := range sorts.SortedKeys(values) {
 		set := parameters[l.Scheme][name]
 		if set == nil {
-			known := strings.Join(slices.Sorted(maps.Keys(parameters[l.Scheme])), ", ")
+			known := strings.Join(sorts.SortedKeys(parameters[l.Scheme]), ", ")
 			return fmt.Errorf("the parameter %q is unknown; %s URLs accept %s", name, l.Scheme, cmp.Or(known, "none"))
 		}
 		if len(values[name]) > 1 {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/internal/base/jdk"
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // avroPrinter prints a schema in the same form as Apache Avro's Schema.toString.
@@ -73,7 +74,7 @@ func (p *avroPrinter) properties(t *AvroType) []*node {
 	})
 	if p.sorted && t.definition.get("logicalType") != nil {
 		first := []string{"scale", "precision", "logicalType"}
-		slices.SortStableFunc(properties, func(a, b *node) int {
+		sorts.SortStableFunc(properties, func(a, b *node) int {
 			return slices.Index(first, b.key) - slices.Index(first, a.key)
 		})
 	}
@@ -142,7 +143,7 @@ func (p *avroPrinter) writeField(f *AvroField, namespace string) {
 
 func (p *avroPrinter) writeAliases(names []string) {
 	if p.sorted {
-		names = slices.Sorted(slices.Values(names))
+		names = sorts.Sorted(slices.Values(names))
 	}
 	if len(names) > 0 {
 		p.writeNextMember("aliases", newTexts(names))

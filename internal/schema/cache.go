@@ -21,13 +21,23 @@ type Cache[V any] struct {
 	MaxSize int
 
 	mu      sync.Mutex // mu guards the fields below. It is not held during parsing.
-	entries *simplelru.LRU[Hash, cacheEntry[V]]
+	entries cacheEntries
 	size    int
 }
 
-type cacheEntry[V any] struct {
-	value V
+// cacheEntries is an LRU list. It does not depend on V, so that it is compiled only in this package.
+type cacheEntries simplelru.LRUCache[Hash, cacheEntry]
+
+type cacheEntry struct {
+	value any // value has the type V of its Cache.
 	size  int
+}
+
+func newCacheEntries() cacheEntries {
+	// The cache limits bytes rather than entries, so the list has an unlimited capacity. NewLRU cannot fail for a
+	// positive capacity.
+	entries, _ := simplelru.NewLRU[Hash, cacheEntry](math.MaxInt, nil)
+	return entries
 }
 
 // Get returns the cached value for source. If there is none, it calls parse and stores the result, evicting the least
@@ -44,7 +54,7 @@ func (c *Cache[V]) Get(source Source, parse func(Source) (V, error)) (V, error) 
 	}
 	value, err := parse(source)
 	if err == nil {
-		c.add(key, cacheEntry[V]{value, size})
+		c.add(key, cacheEntry{value, size})
 	}
 	return value, err
 }
@@ -66,16 +76,15 @@ func (c *Cache[V]) lookup(key Hash) (value V, ok bool) {
 		return value, false
 	}
 	entry, ok := c.entries.Get(key)
-	return entry.value, ok
+	value, _ = entry.value.(V)
+	return value, ok
 }
 
-func (c *Cache[V]) add(key Hash, entry cacheEntry[V]) {
+func (c *Cache[V]) add(key Hash, entry cacheEntry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.entries == nil {
-		// The cache limits bytes rather than entries, so give the LRU list an unlimited capacity. NewLRU cannot fail
-		// for a positive capacity.
-		c.entries, _ = simplelru.NewLRU[Hash, cacheEntry[V]](math.MaxInt, nil)
+		c.entries = newCacheEntries()
 	}
 	if c.entries.Contains(key) {
 		return

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // Policy determines how strictly JSON Schemas are compared.
@@ -53,7 +55,7 @@ func Check(reader, writer *Schema, policy Policy) []Difference {
 func (s *Schema) equivalent(other *Schema) bool {
 	imports := func(s *Schema) []Import {
 		byName := func(a, b Import) int { return strings.Compare(a.Name, b.Name) }
-		return slices.SortedStableFunc(slices.Values(s.source.Imports), byName)
+		return sorts.SortedStableFunc(slices.Values(s.source.Imports), byName)
 	}
 	return s.Type() == other.Type() && slices.Equal(imports(s), imports(other)) && s.Normalized() == other.Normalized()
 }

@@ -6,7 +6,6 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -19,6 +18,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/descriptorpb"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // protoSchema holds two forms of a Protobuf file. The declarations as written are used for printing, and the linked
@@ -348,7 +349,7 @@ func (l *protoLinker) load(name string) (file linker.File, err error) {
 	} else if l.lax && l.texts[name] == "" && len(l.files)*len(l.texts) < maxMisnamed {
 		// The imported file name matches none of the schema's references. Other registries accept that, so treat it as
 		// a file that publicly imports all referenced schemas.
-		for _, other := range slices.Sorted(maps.Keys(l.texts)) {
+		for _, other := range sorts.SortedKeys(l.texts) {
 			known += "import public " + protoQuote(other) + ";"
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/descriptorpb"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // descriptorReader converts a Protobuf FileDescriptorProto to this package's syntax tree. Its value is the syntax
@@ -167,7 +169,7 @@ func optionsToNode(m protoreflect.Message, left, right string) *node {
 		}
 		return f.Index()
 	}
-	slices.SortFunc(fields, func(a, b protoreflect.FieldDescriptor) int { return rank(a) - rank(b) })
+	sorts.SortFunc(fields, func(a, b protoreflect.FieldDescriptor) int { return rank(a) - rank(b) })
 	message := &node{kind: object}
 	for _, f := range fields {
 		name, value := string(f.Name()), &node{kind: array}
@@ -191,7 +193,7 @@ func optionsToNode(m protoreflect.Message, left, right string) *node {
 				}
 				value.items = append(value.items, entry)
 			}
-			slices.SortFunc(value.items, byKey)
+			sorts.SortFunc(value.items, byKey)
 		default:
 			value = optionValueToNode(f, m.Get(f))
 		}

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // protoNormalizer computes the normalized form of one Protobuf file.
@@ -71,7 +73,7 @@ func (s protoNormalizer) normalize(e *element, scope string) *element {
 	if e.keyword == "enum" && s.linked.Syntax() != protoreflect.Proto2 {
 		// An open enum must begin with its zero value, even if it has negative values.
 		rank := func(e *element) int64 { return min(max(e.number, -e.number), 1) }
-		slices.SortStableFunc(n.children, func(a, b *element) int { return cmp.Compare(rank(a), rank(b)) })
+		sorts.SortStableFunc(n.children, func(a, b *element) int { return cmp.Compare(rank(a), rank(b)) })
 	}
 	return n
 }
@@ -88,7 +90,7 @@ func (e *element) sort() {
 		}
 		return span{}
 	}
-	slices.SortStableFunc(e.children, func(a, b *element) int {
+	sorts.SortStableFunc(e.children, func(a, b *element) int {
 		return cmp.Or(cmp.Compare(rank(a).first, rank(b).first), cmp.Compare(rank(a).text, rank(b).text))
 	})
 }
@@ -159,7 +161,7 @@ func normalizeValue(n *node) *node {
 			return normal.items[0]
 		}
 	case object:
-		for _, member := range slices.SortedFunc(slices.Values(n.items), byKey) {
+		for _, member := range sorts.SortedFunc(slices.Values(n.items), byKey) {
 			if len(member.asList()) > 0 {
 				normal.set(member.key, normalizeValue(member))
 			}

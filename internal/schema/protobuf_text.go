@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // protoPrinter formats a Protobuf file in the same way as Confluent's registry. It groups declarations by kind.
@@ -37,7 +39,7 @@ func (p protoPrinter) all(parent *element, keyword string) string {
 	}
 	children := parent.childrenWith(keyword)
 	if keyword == "import" {
-		slices.SortStableFunc(children, func(a, b *element) int { return cmp.Compare(a.label, b.label) })
+		sorts.SortStableFunc(children, func(a, b *element) int { return cmp.Compare(a.label, b.label) })
 	}
 	var b strings.Builder
 	for _, e := range children {
@@ -89,7 +91,7 @@ func optionLines(e *element) string {
 func (p protoPrinter) optionList(e *element) string {
 	options, last := slices.Clone(e.options), []string{"default", "json_name"}
 	if style(p) != normalized {
-		slices.SortStableFunc(options, func(a, b option) int {
+		sorts.SortStableFunc(options, func(a, b option) int {
 			return slices.Index(last, a.name[0]) - slices.Index(last, b.name[0])
 		})
 	}

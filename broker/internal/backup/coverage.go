@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
@@ -123,7 +124,7 @@ func partitionsError(problem string, tps []kafka.TopicPartition) error {
 	if len(tps) == 0 {
 		return nil
 	}
-	slices.SortFunc(tps, kafka.TopicPartition.Compare)
+	sorts.SortFunc(tps, kafka.TopicPartition.Compare)
 	return fmt.Errorf("%s: %s", problem, abbreviate(tps))
 }
 

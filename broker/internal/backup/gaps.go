@@ -2,12 +2,11 @@ package backup
 
 import (
 	"encoding/json"
-	"maps"
 	"math"
-	"slices"
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/tiering"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/schemastopic"
 )
@@ -94,7 +93,7 @@ func (c *content) schemasTopicRecords(brokers int, former predecessors) []metada
 			TopicID: id, LeaderEpoch: former.firstLeaderEpoch(0), Replicas: make([]kafka.NodeID, replicas),
 		},
 	}
-	for _, name := range slices.Sorted(maps.Keys(configs)) {
+	for _, name := range sorts.SortedKeys(configs) {
 		records = append(records, &metadata.ConfigRecord{
 			ResourceType: metadata.ResourceTopic, ResourceName: kafka.SchemasTopic, Name: name, Value: configs[name],
 		})

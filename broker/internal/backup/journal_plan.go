@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -17,6 +16,7 @@ import (
 	"moldau.dev/moldau/broker/internal/diskless/objects"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -88,7 +88,7 @@ func (s *Service) listJournal(ctx context.Context) (objects []objstore.Object, _
 		}
 		objects = append(objects, o)
 	}
-	slices.SortFunc(objects, func(a, b objstore.Object) int {
+	sorts.SortFunc(objects, func(a, b objstore.Object) int {
 		return cmp.Or(a.Modified.Compare(b.Modified), cmp.Compare(a.Key, b.Key))
 	})
 	return objects, nil
@@ -298,8 +298,8 @@ func (p *planner) finish() *journalPlan {
 	}
 	p.planSchemas()
 	p.reportRaisedOffsets()
-	p.report.Missing = slices.Sorted(maps.Keys(p.missing))
-	for _, writer := range slices.Sorted(maps.Keys(p.lastWrites)) {
+	p.report.Missing = sorts.SortedKeys(p.missing)
+	for _, writer := range sorts.SortedKeys(p.lastWrites) {
 		p.report.LastWrites = append(p.report.LastWrites, writer+" at "+human.Timestamp(p.lastWrites[writer]))
 	}
 	return p.journalPlan

@@ -183,7 +183,7 @@ func (s *Service) loadRecords(
 	if err != nil {
 		return err
 	}
-	log, end := replica.CoordinatorLog{Manager: s.opts.Replicas}, kafka.Offset(len(records))
+	log, end := replica.CoordinatorLog{Replicas: s.opts.Replicas}, kafka.Offset(len(records))
 	for _, copied := range records[min(r.Log().LogEndOffset(), end):] {
 		batch := record.NewBuilder(record.NewOptions(0))
 		batch.Append(copied.timestampMs, copied.key, copied.value, copied.headers...)

@@ -272,7 +272,7 @@ func (s *session) copySchemas(ctx context.Context) (all []copiedPartition, err e
 	if topic == nil {
 		return nil, nil
 	}
-	log := replica.CoordinatorLog{Manager: s.opts.Replicas}
+	log := replica.CoordinatorLog{Replicas: s.opts.Replicas}
 	for index, p := range topic.Partitions() {
 		if p.Leader != s.opts.NodeID {
 			continue

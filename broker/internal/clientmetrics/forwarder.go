@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"maps"
 	"net/http"
 	"slices"
 	"strconv"
@@ -21,6 +20,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/compress"
 )
@@ -115,7 +115,7 @@ func (f *Forwarder) setAttributes(data *otlp.MetricsData, c *Client) {
 	// attributes.
 	own["service.name"], own["service.instance.id"] = c.ID, c.InstanceID.String()
 	var added []*common.KeyValue
-	for _, key := range slices.Sorted(maps.Keys(own)) {
+	for _, key := range sorts.SortedKeys(own) {
 		value := &common.AnyValue_StringValue{StringValue: strings.ToValidUTF8(own[key], "\uFFFD")}
 		added = append(added, &common.KeyValue{Key: key, Value: &common.AnyValue{Value: value}})
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 )
@@ -53,7 +54,7 @@ func subscriptionFor(c *Client, all []*config.ClientMetrics) subscription {
 			s.interval = min(s.interval, one.PushInterval)
 		}
 	}
-	slices.Sort(s.prefixes)
+	sorts.Sort(s.prefixes)
 	s.prefixes = slices.Compact(s.prefixes)
 	if slices.Contains(s.prefixes, allMetrics) {
 		s.prefixes = []string{allMetrics}

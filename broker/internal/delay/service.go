@@ -5,7 +5,6 @@ import (
 	"errors"
 	"log/slog"
 	"maps"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,6 +18,7 @@ import (
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/extension"
@@ -167,7 +167,7 @@ func (s *Service) partitionOf(r *replica.Replica) *partition {
 func (s *Service) allPartitions() []*partition {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.SortedFunc(maps.Values(s.partitions), func(a, b *partition) int { return a.name.Compare(b.name) })
+	return sorts.SortedFunc(maps.Values(s.partitions), func(a, b *partition) int { return a.name.Compare(b.name) })
 }
 
 func (s *Service) openStore(name string) (_ localstore.Store, err error) {
@@ -223,7 +223,7 @@ func (s *Service) witnesses() (ids []kafka.NodeID) {
 			ids = append(ids, b.ID)
 		}
 	}
-	slices.Sort(ids)
+	sorts.Sort(ids)
 	return ids[:min(len(ids), maxWitnesses)]
 }
 

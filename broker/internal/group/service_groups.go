@@ -14,6 +14,7 @@ import (
 	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/broker/internal/group/offset"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 	"moldau.dev/moldau/internal/kafka/protocol"
@@ -100,7 +101,7 @@ func (s *Service) ListGroups(
 	ctx context.Context, states, types []string,
 ) ([]kmsg.ListGroupsResponseGroup, *kerr.Error) {
 	tps := s.runtime.Partitions()
-	slices.SortFunc(tps, kafka.TopicPartition.Compare)
+	sorts.SortFunc(tps, kafka.TopicPartition.Compare)
 	found := make([][]kmsg.ListGroupsResponseGroup, len(tps))
 	wanted := newFilter(states, types)
 	errs := s.read(ctx, tps, func(i int, shard *Shard) { found[i] = shard.listGroups(wanted) })

@@ -4,9 +4,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"log/slog"
-	"maps"
 	"runtime/debug"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -20,6 +18,7 @@ import (
 	"moldau.dev/moldau/broker/internal/group/offset"
 	"moldau.dev/moldau/broker/internal/group/streams"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/protocol"
@@ -140,7 +139,7 @@ const cleanUpTimer coordinator.TimerKind = -1
 // Loaded implements coordinator.Shard.
 func (s *Shard) Loaded(now time.Time) {
 	s.scheduleCleanUp(now)
-	for _, id := range slices.Sorted(maps.Keys(s.groups)) {
+	for _, id := range sorts.SortedKeys(s.groups) {
 		if g, ok := s.groups[id].(classicGroup); ok {
 			g.StartSessions(now)
 			// Ignore the result, because starting a rebalance in a group with members produces no record to write.
@@ -250,7 +249,7 @@ func (s *Shard) releaseIfRolledBack(g *classic.Group, err error) {
 // could otherwise not continue after a long stop. The SQL service deletes the group together with the query.
 func (s *Shard) cleanUp(now time.Time) result {
 	var r result
-	for _, id := range slices.Sorted(maps.Keys(s.groups)) {
+	for _, id := range sorts.SortedKeys(s.groups) {
 		g := s.groups[id]
 		modern, isModern := g.(modernGroup)
 		if isModern && !modern.Kind().CommitsOffsets {
@@ -402,7 +401,7 @@ func (s *Shard) describeGroups(ids []string, version int16) []kmsg.DescribeGroup
 // listGroups handles ListGroups.
 func (s *Shard) listGroups(f filter) []kmsg.ListGroupsResponseGroup {
 	var list []kmsg.ListGroupsResponseGroup
-	for _, id := range slices.Sorted(maps.Keys(s.groups)) {
+	for _, id := range sorts.SortedKeys(s.groups) {
 		if g := s.groups[id]; f.matches(g) {
 			list = append(list, listEntry(id, g))
 		}

@@ -1,8 +1,6 @@
 package group
 
 import (
-	"maps"
-	"slices"
 	"strings"
 	"time"
 
@@ -14,6 +12,7 @@ import (
 	"moldau.dev/moldau/broker/internal/group/offset"
 	"moldau.dev/moldau/broker/internal/group/share"
 	"moldau.dev/moldau/broker/internal/group/streams"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -133,7 +132,7 @@ func findOrCreate[G common.Group](s *Shard, kind *common.Kind, id string, member
 }
 
 func (s *Shard) eachModern(f func(common.Group)) {
-	for _, id := range slices.Sorted(maps.Keys(s.groups)) {
+	for _, id := range sorts.SortedKeys(s.groups) {
 		if g, ok := s.groups[id].(modernGroup); ok {
 			f(g.Group)
 		}

@@ -3,11 +3,11 @@ package group
 import (
 	"context"
 	"errors"
-	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -60,7 +60,7 @@ func (s *Service) Snapshot(ctx context.Context) (Snapshot, error) {
 			snapshot.Failed++
 		}
 	}
-	slices.SortFunc(snapshot.Groups, func(a, b Info) int { return strings.Compare(a.ID, b.ID) })
+	sorts.SortFunc(snapshot.Groups, func(a, b Info) int { return strings.Compare(a.ID, b.ID) })
 	return snapshot, nil
 }
 
@@ -89,7 +89,7 @@ func (s *Service) Commits(ctx context.Context, ids []string) ([]Commit, error) {
 			all = append(all, found[i]...)
 		}
 	}
-	slices.SortStableFunc(all, func(a, b Commit) int { return strings.Compare(a.Group, b.Group) })
+	sorts.SortStableFunc(all, func(a, b Commit) int { return strings.Compare(a.Group, b.Group) })
 	return all, nil
 }
 

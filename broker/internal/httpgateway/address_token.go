@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net/netip"
 	"strings"
-	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -17,6 +16,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/network"
 	"moldau.dev/moldau/internal/base/fair"
+	"moldau.dev/moldau/internal/base/locked"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension"
 	"moldau.dev/moldau/internal/service"
@@ -53,7 +53,7 @@ type httpUser struct {
 // client behind a Kafka connection. There is at most one token per cached HTTP login. The zero value is ready for
 // concurrent use.
 type addressTokens struct {
-	valid sync.Map // valid maps each issued token to the HTTP user's principal and IP address.
+	valid locked.Map[string, httpUser] // The key is an issued token.
 }
 
 // IssueAddressToken returns a new token for an HTTP user and its IP address. An HTTP service presents the token to
@@ -74,10 +74,10 @@ func (g *Gateway) issue(user httpUser) string {
 
 func (v *addressTokens) lookUp(token string) (httpUser, error) {
 	user, ok := v.valid.Load(token)
-	if !ok || user.(httpUser).IsTicket && !v.valid.CompareAndDelete(token, user) {
+	if !ok || user.IsTicket && !v.valid.Delete(token) {
 		return httpUser{}, errUnknownAddressToken
 	}
-	return user.(httpUser), nil
+	return user, nil
 }
 
 // verifyToken returns the HTTP user and IP address for which a token was issued. If another broker issued the token, it

@@ -6,8 +6,9 @@ import (
 	"net/http/pprof"
 	"net/url"
 	"runtime"
-	"sync"
 	"time"
+
+	"moldau.dev/moldau/internal/base/locked"
 )
 
 // profileHandlers returns the handlers of the paths below /debug/pprof/.
@@ -31,7 +32,7 @@ func profileHandlers() map[string]http.HandlerFunc {
 
 // runningProfiles is the set of the names of the profiles that are being recorded. It is global because the sampling
 // rates apply to the whole process.
-var runningProfiles sync.Map
+var runningProfiles locked.Map[string, bool]
 
 // serveWaitProfile serves the mutex or the block profile. Sampling slows down every wait, so it is on only for the
 // duration of the request. As for the CPU profile, the parameter seconds is that duration, and defaults to 30.

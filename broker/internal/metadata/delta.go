@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -68,7 +69,7 @@ func (c *changes) addPartitions(topicID kafka.UUID, ids ...int32) {
 	list := c.topics[topicID]
 	if len(list)+len(ids) > cap(list) {
 		// Remove the duplicates before the list grows, so that its size depends on the partitions, not on the records.
-		slices.Sort(list)
+		sorts.Sort(list)
 		list = slices.Compact(list)
 		list = slices.Grow(list, max(len(list)+len(ids), 2*blockSize))
 	}
@@ -202,7 +203,7 @@ func (d *Delta) Topics() []TopicChange {
 	d.freeze()
 	next, changed := d.visible()
 	var deleted, others []TopicChange
-	for _, id := range slices.SortedFunc(maps.Keys(changed.topics), compareUUID) {
+	for _, id := range sorts.SortedKeysFunc(changed.topics, compareUUID) {
 		c := TopicChange{Old: d.base.TopicByID(id)}
 		c.New, _ = treeGet(next.topicsByID, id)
 		switch {
@@ -215,7 +216,7 @@ func (d *Delta) Topics() []TopicChange {
 			deleted = append(deleted, c)
 		default:
 			c.Partitions = slices.Clone(changed.topics[id])
-			slices.Sort(c.Partitions)
+			sorts.Sort(c.Partitions)
 			c.Partitions = slices.Compact(c.Partitions)
 			others = append(others, c)
 		}
@@ -257,13 +258,13 @@ func (d *Delta) RemovedReplicas(broker kafka.NodeID) iter.Seq[Replica] {
 // Brokers lists the brokers that were registered, changed or unregistered.
 func (d *Delta) Brokers() []kafka.NodeID {
 	_, changed := d.visible()
-	return slices.Sorted(maps.Keys(changed.brokers))
+	return sorts.SortedKeys(changed.brokers)
 }
 
 // Configs returns the resources whose configs changed, including deleted topics.
 func (d *Delta) Configs() []ConfigResource {
 	_, changed := d.visible()
-	return slices.SortedFunc(maps.Keys(changed.configs), ConfigResource.compare)
+	return sorts.SortedKeysFunc(changed.configs, ConfigResource.compare)
 }
 
 // ClientQuotasChanged reports whether a client quota changed.

@@ -2,10 +2,10 @@ package metadata
 
 import (
 	"encoding/json"
-	"slices"
 	"strconv"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -88,6 +88,6 @@ func (m nodeMarks) nodes(im *Image) []kafka.NodeID {
 			}
 		}
 	}
-	slices.Sort(ids)
+	sorts.Sort(ids)
 	return ids
 }

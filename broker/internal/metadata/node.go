@@ -3,6 +3,7 @@ package metadata
 import (
 	"slices"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -41,7 +42,7 @@ func brokerOf(r *RegisterBrokerRecord) *Broker {
 
 func sortedUUIDs(ids []kafka.UUID) []kafka.UUID {
 	ids = slices.Clone(ids)
-	slices.SortFunc(ids, compareUUID)
+	sorts.SortFunc(ids, compareUUID)
 	return ids
 }
 

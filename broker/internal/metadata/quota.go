@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // These are the types of a QuotaEntity.
@@ -37,7 +39,7 @@ func quotaKey(entity []QuotaEntity) string {
 }
 
 func sortedEntity(entity []QuotaEntity) []QuotaEntity {
-	return slices.SortedFunc(slices.Values(entity), func(a, b QuotaEntity) int { return cmp.Compare(a.Type, b.Type) })
+	return sorts.SortedFunc(slices.Values(entity), func(a, b QuotaEntity) int { return cmp.Compare(a.Type, b.Type) })
 }
 
 // scramKey orders SCRAM credentials by mechanism, then user.

@@ -2,8 +2,8 @@ package metadata
 
 import (
 	"iter"
-	"maps"
-	"slices"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // Records yields the content of a snapshot. Replaying these records on the empty Image reproduces this Image.
@@ -67,7 +67,7 @@ func (im *Image) topicRecords(yield func(Record) bool) bool {
 
 func (im *Image) configRecords(yield func(Record) bool) bool {
 	for resource, configs := range im.Configs() {
-		for _, name := range slices.Sorted(maps.Keys(configs)) {
+		for _, name := range sorts.SortedKeys(configs) {
 			value := configs[name]
 			if !yield(&ConfigRecord{
 				ResourceType: resource.Type,
@@ -84,7 +84,7 @@ func (im *Image) configRecords(yield func(Record) bool) bool {
 
 func (im *Image) quotaRecords(yield func(Record) bool) bool {
 	for q := range im.ClientQuotas() {
-		for _, name := range slices.Sorted(maps.Keys(q.Values)) {
+		for _, name := range sorts.SortedKeys(q.Values) {
 			if !yield(&ClientQuotaRecord{Entity: q.Entity, Name: name, Value: q.Values[name]}) {
 				return false
 			}

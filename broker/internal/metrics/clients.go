@@ -1,10 +1,10 @@
 package metrics
 
 import (
-	"maps"
 	"slices"
 
 	"moldau.dev/moldau/broker/internal/clientmetrics"
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // writeClients writes the metrics that clients have pushed, and returns the number of omitted series.
@@ -22,7 +22,7 @@ func writeClients(e *exposition, s clientmetrics.Snapshot) (omitted int) {
 			families[series.Name] = append(families[series.Name], &r.Series[i])
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(families)) {
+	for _, name := range sorts.SortedKeys(families) {
 		m := metric{mbean: name, kind: counter, help: "Pushed by clients (KIP-714)."}
 		if slices.ContainsFunc(families[name], func(s *clientmetrics.Series) bool { return !s.Counter }) {
 			m.kind = gauge

@@ -3,13 +3,12 @@ package metrics
 import (
 	"cmp"
 	"errors"
-	"maps"
-	"slices"
 	"sync"
 	"time"
 
 	"moldau.dev/moldau/broker/internal/network"
 	"moldau.dev/moldau/broker/internal/security/authn"
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // maxSoftware limits the distinct client software names and versions that get their own series, because clients choose
@@ -115,7 +114,7 @@ func (s *ConnectionStats) write(e *exposition, servers []*network.Server) {
 		listeners[name] = *l
 	}
 	s.mu.Unlock()
-	names := slices.Sorted(maps.Keys(listeners))
+	names := sorts.SortedKeys(listeners)
 	each := func(which id, value func(l *listenerStats) float64) {
 		e.begin(which)
 		for _, name := range names {
@@ -219,7 +218,7 @@ var (
 // mostCommonSoftware returns the most common client software versions. It adds the remaining ones to one otherSoftware
 // entry per listener.
 func mostCommonSoftware(software map[network.ListenerSoftware]int) []network.ListenerSoftware {
-	kinds := slices.SortedFunc(maps.Keys(software), func(a, b network.ListenerSoftware) int {
+	kinds := sorts.SortedKeysFunc(software, func(a, b network.ListenerSoftware) int {
 		return cmp.Or(software[b]-software[a], cmp.Compare(a.Name, b.Name), cmp.Compare(a.Version, b.Version),
 			cmp.Compare(a.Listener, b.Listener))
 	})

@@ -3,9 +3,7 @@ package metrics
 import (
 	"context"
 	"io"
-	"maps"
 	"runtime"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -39,6 +37,7 @@ import (
 	"moldau.dev/moldau/broker/internal/txn"
 	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/fair"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/version"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -308,7 +307,7 @@ func writeHTTP(e *exposition, stats *fair.Stats) {
 		resources[failure.Resource] = true
 	}
 	e.begin(httpRejections)
-	for _, resource := range slices.Sorted(maps.Keys(resources)) {
+	for _, resource := range sorts.SortedKeys(resources) {
 		e.sample(float64(counts[fair.Error{Resource: resource}]), resource, "rejected")
 		e.sample(float64(counts[fair.Error{Resource: resource, Revoked: true}]), resource, "revoked")
 	}

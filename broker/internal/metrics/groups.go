@@ -3,11 +3,11 @@ package metrics
 import (
 	"cmp"
 	"context"
-	"maps"
 	"slices"
 
 	"moldau.dev/moldau/broker/internal/group"
 	"moldau.dev/moldau/broker/internal/share/sharestate"
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // classicStates maps each state of a consumer group that uses the classic protocol to the gauge that counts such
@@ -125,7 +125,7 @@ func writeGroupCounts(e *exposition, s *group.Snapshot, service Groups) {
 		e.writeSingle(state.id, float64(byState[key{group.Classic, state.state}]))
 	}
 	e.begin(groupCount)
-	for _, t := range slices.Sorted(maps.Keys(byType)) {
+	for _, t := range sorts.SortedKeys(byType) {
 		e.sample(float64(byType[t]), string(t))
 	}
 	for _, t := range modernTypes {

@@ -1,10 +1,10 @@
 package metrics
 
 import (
-	"maps"
 	"slices"
 
 	"moldau.dev/moldau/broker/internal/mirror"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 )
 
@@ -18,7 +18,7 @@ func writeMirrors(e *exposition, all []mirror.Stats) {
 	}
 	writeLags := func(which id, value func(mirrortag.Lag) float64) {
 		write(which, func(s mirror.Stats) {
-			for _, topic := range slices.Sorted(maps.Keys(s.Lags)) {
+			for _, topic := range sorts.SortedKeys(s.Lags) {
 				e.sample(value(s.Lags[topic]), s.Mirror, topic)
 			}
 		})

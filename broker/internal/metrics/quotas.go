@@ -2,9 +2,9 @@ package metrics
 
 import (
 	"cmp"
-	"slices"
 
 	"moldau.dev/moldau/broker/internal/quota"
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // maxQuotaClients limits the clients that are exported for each quota kind, because clients choose their own IDs.
@@ -22,7 +22,7 @@ func writeQuotas(e *exposition, m *quota.Manager) {
 		if ids == nil {
 			continue
 		}
-		slices.SortFunc(all, func(a, b quota.Usage) int { return cmp.Compare(b.Share, a.Share) })
+		sorts.SortFunc(all, func(a, b quota.Usage) int { return cmp.Compare(b.Share, a.Share) })
 		all = all[:min(len(all), maxQuotaClients)]
 		e.begin(ids[0])
 		for _, u := range all {

@@ -1,10 +1,9 @@
 package metrics
 
 import (
-	"slices"
-
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -102,7 +101,7 @@ func (x *Exporter) snapshotReplicas(replicas *replica.Manager) []replicaInfo {
 		}
 		all = append(all, h)
 	}
-	slices.SortFunc(all, func(a, b replicaInfo) int { return a.tp.Compare(b.tp) })
+	sorts.SortFunc(all, func(a, b replicaInfo) int { return a.tp.Compare(b.tp) })
 	return all
 }
 

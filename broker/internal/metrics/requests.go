@@ -46,7 +46,7 @@ type apiStats struct {
 
 // api returns the counters of an API on the caller's CPU.
 func (s *RequestStats) api(i int) *apiStats {
-	a := &s.apis.Local()[i]
+	a := &percpu.Local(&s.apis)[i]
 	if a.Load() == nil {
 		a.CompareAndSwap(nil, new(apiStats))
 	}
@@ -55,7 +55,7 @@ func (s *RequestStats) api(i int) *apiStats {
 
 // sum returns the counters of an API on all CPUs together, or nil if the API has received no request.
 func (s *RequestStats) sum(i int) (sum *apiStats) {
-	for apis := range s.apis.All() {
+	for apis := range percpu.All(&s.apis) {
 		a := apis[i].Load()
 		if a == nil {
 			continue

@@ -2,10 +2,10 @@ package metrics
 
 import (
 	"cmp"
-	"slices"
 	"strconv"
 
 	"moldau.dev/moldau/broker/internal/scrub"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/extension/scrubtag"
 )
 
@@ -18,7 +18,7 @@ func writeScrub(e *exposition, s scrub.Stats) {
 	e.writeSingle(scrubRepairs, float64(s.Repairs))
 	e.writeSingle(scrubCompleted, float64(max(s.Completed.Unix(), 0)))
 	e.writeSingle(scrubDamagedSegments, float64(len(s.Damaged)))
-	slices.SortFunc(s.Damaged, func(a, b scrubtag.Damage) int { return cmp.Compare(a.File, b.File) })
+	sorts.SortFunc(s.Damaged, func(a, b scrubtag.Damage) int { return cmp.Compare(a.File, b.File) })
 	e.begin(scrubDamagedOffsets)
 	written := 0
 	for _, d := range s.Damaged {

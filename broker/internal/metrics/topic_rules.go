@@ -2,9 +2,9 @@ package metrics
 
 import (
 	"maps"
-	"slices"
 	"sync"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
@@ -32,7 +32,7 @@ func (s *TopicRuleStats) writeRuleRejections(e *exposition) {
 	rejections := maps.Clone(s.rejections)
 	s.mu.Unlock()
 	e.begin(topicRuleRejections)
-	for _, rule := range slices.Sorted(maps.Keys(rejections)) {
+	for _, rule := range sorts.SortedKeys(rejections) {
 		e.sample(float64(rejections[rule]), rule)
 	}
 }

@@ -1,10 +1,8 @@
 package metrics
 
 import (
-	"maps"
-	"slices"
-
 	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // topicCounter is a per-topic metric with a function that reads its counter.
@@ -47,7 +45,7 @@ func writeTopics(e *exposition, replicas *replica.Manager, limit int) (omitted i
 func writeTopicCounters(
 	e *exposition, counters []topicCounter, byName map[string]*replica.TopicStats, total *replica.TopicStats, limit int,
 ) {
-	names := slices.Sorted(maps.Keys(byName))[:min(len(byName), limit)]
+	names := sorts.SortedKeys(byName)[:min(len(byName), limit)]
 	for _, m := range counters {
 		e.begin(m.id)
 		e.sample(float64(m.of(total)))

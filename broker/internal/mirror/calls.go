@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client/properties"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
@@ -44,7 +45,7 @@ func (s *Service) recentImage(ctx context.Context) *metadata.Image {
 
 // selector returns a function that reports whether a name is in a list, or whether the list is empty.
 func selector(names []string) func(string) bool {
-	sorted := slices.Sorted(slices.Values(names))
+	sorted := sorts.Sorted(slices.Values(names))
 	return func(name string) bool {
 		_, found := slices.BinarySearch(sorted, name)
 		return found || len(sorted) == 0
@@ -197,7 +198,7 @@ func (s *Service) ChangedProperties(ctx context.Context, spec mirrortag.Spec) ([
 	if err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(spec.Source)), func(key string) bool {
+	return slices.DeleteFunc(sorts.SortedKeys(spec.Source), func(key string) bool {
 		value := spec.Source[key]
 		return value == mirrortag.Hidden ||
 			subtle.ConstantTimeCompare([]byte(value), []byte(stored.Spec.Source[key])) == 1

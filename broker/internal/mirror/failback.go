@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 )
@@ -69,7 +70,7 @@ func (s *Service) Compare(ctx context.Context, args mirrortag.CompareArgs) ([]mi
 		}
 	}
 	all := []mirrortag.Difference{}
-	for _, name := range slices.Sorted(maps.Keys(local.SourceIDs)) {
+	for _, name := range sorts.SortedKeys(local.SourceIDs) {
 		if len(found[name]) < image.Topic(name).NumPartitions() {
 			return nil, unavailable(fmt.Errorf("a partition of the topic %s has no leader in this cluster", name))
 		}
@@ -116,7 +117,7 @@ func differenceOf(
 	// Unrelated topics can have the same leader epochs. Related ones have different IDs after a recopy.
 	isRelated := sourceID == topic.ID.String() || sourceID == state.SourceID ||
 		slices.ContainsFunc(partitions, func(c Comparison) bool { return c.IsConfirmed })
-	slices.SortFunc(partitions, func(a, b Comparison) int { return cmp.Compare(a.Partition, b.Partition) })
+	sorts.SortFunc(partitions, func(a, b Comparison) int { return cmp.Compare(a.Partition, b.Partition) })
 	for _, c := range partitions {
 		if !isRelated {
 			c.Common, c.Aborted, c.Recopy = c.Start, nil, "the source's topic is another one with the same name"
@@ -218,7 +219,7 @@ func (s *Service) Freeze(ctx context.Context, selection mirrortag.Selection) (no
 		return none, err
 	}
 	change, matches := metadata.MirrorChange{Mirror: selection.Mirror}, s.topicSelector(&definition.Spec)
-	for _, name := range slices.Compact(slices.Sorted(slices.Values(selection.Topics))) {
+	for _, name := range slices.Compact(sorts.Sorted(slices.Values(selection.Topics))) {
 		switch state := image.MirroredTopic(name).State; {
 		case !mayFollow(image, selection.Mirror, matches, name):
 			return none, errCannotFollow(selection.Mirror, name)

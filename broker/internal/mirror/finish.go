@@ -12,6 +12,7 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/internal/base/backoff"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 )
@@ -211,10 +212,10 @@ func (r *reporter) outcome(topic *metadata.Topic) mirrortag.Outcome {
 		}
 	}
 	// The outcome is stored in the metadata, so its size is limited. The partial transactions matter most.
-	slices.SortStableFunc(o.Aborted, func(a, b mirrortag.Transaction) int {
+	sorts.SortStableFunc(o.Aborted, func(a, b mirrortag.Transaction) int {
 		return min(len(b.CommittedIn), 1) - min(len(a.CommittedIn), 1)
 	})
-	slices.Sort(o.UncertainProducers)
+	sorts.Sort(o.UncertainProducers)
 	o.Aborted, o.UncertainProducers = limitList(o.Aborted), limitList(slices.Compact(o.UncertainProducers))
 	return o
 }

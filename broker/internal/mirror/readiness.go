@@ -16,6 +16,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -218,7 +219,7 @@ func (c *readinessCheck) checkCommits(ctx context.Context) error {
 			req.ProducerIDFilters = append(req.ProducerIDFilters, int64(commit.ProducerID))
 		}
 	}
-	slices.Sort(req.ProducerIDFilters)
+	sorts.Sort(req.ProducerIDFilters)
 	req.ProducerIDFilters = slices.Compact(req.ProducerIDFilters)
 	if len(req.ProducerIDFilters) == 0 {
 		return nil

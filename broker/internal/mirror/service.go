@@ -23,6 +23,7 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/internal/base/locked"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka"
@@ -73,8 +74,8 @@ type Service struct {
 	changed signal
 	// clients holds idle clients for the other brokers. Each call has its own, so that none waits behind a slow one.
 	clients chan *peer.Client
-	// mirrors maps each name to its *mirror.
-	mirrors sync.Map
+	// mirrors has the running mirrors by name.
+	mirrors locked.Map[string, *mirror]
 }
 
 // maxIdleClients is the capacity of Service.clients.
@@ -133,8 +134,7 @@ func (s *Service) Run(ctx context.Context) error {
 
 // mirror returns the running mirror with a name, or nil.
 func (s *Service) mirror(name string) *mirror {
-	found, _ := s.mirrors.Load(name)
-	m, _ := found.(*mirror)
+	m, _ := s.mirrors.Load(name)
 	return m
 }
 

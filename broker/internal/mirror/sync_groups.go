@@ -18,6 +18,7 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
@@ -56,7 +57,7 @@ func (s *syncer) readGroups(ctx context.Context) (groups []sourceGroup, _ error)
 	maps.DeleteFunc(listed, func(name string, _ *client.Group) bool { return name == "" || !s.selectsGroup(name) })
 	progress := client.FetchProgress(ctx, s.source.client, slices.Collect(maps.Values(listed))...)
 	completed := s.source.advanceShareGroups(ctx, listed, progress)
-	for _, name := range slices.Sorted(maps.Keys(listed)) {
+	for _, name := range sorts.SortedKeys(listed) {
 		p, ok := progress[name]
 		g := sourceGroup{Group: listed[name], err: p.Err, completed: completed[name]}
 		if !ok {
@@ -138,7 +139,7 @@ func (r *round) copyGroups(ctx context.Context) (copied int, isCurrent bool) {
 		}
 	}
 	maps.Copy(failed, r.service.importGroups(ctx, changed))
-	for _, name := range slices.Sorted(maps.Keys(failed)) {
+	for _, name := range sorts.SortedKeys(failed) {
 		err := failed[name]
 		p := problem{mirrortag.Problem{
 			Group: name, Message: fmt.Sprintf("offsets of the group %s are not copied: %s", name, messageOf(err)),

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
@@ -66,7 +67,7 @@ const maxRedelivered = 5000
 // checkRedelivery reports a problem if a back-off keeps a share group's start offset far behind its progress, because
 // only the start offset is copied.
 func (r *round) checkRedelivery(g *sourceGroup) {
-	for _, topic := range slices.Sorted(maps.Keys(g.completed)) {
+	for _, topic := range sorts.SortedKeys(g.completed) {
 		if g.completed[topic] > maxRedelivered && r.ends[kafka.TopicPartition{Topic: topic}] != nil {
 			r.problems = append(r.problems, problem{mirrortag.Problem{
 				Group: g.Group.Group,

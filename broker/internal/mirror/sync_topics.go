@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
@@ -116,7 +117,7 @@ func topicProblem(topic string, err error, hint string) problem {
 // classifyTopics returns the source's topics whose mirroring must begin, and those that are being mirrored.
 func (r *round) classifyTopics(ctx context.Context, image *metadata.Image) (added, followed []string) {
 	var existing []string
-	for _, name := range slices.Sorted(maps.Keys(r.topology.topics)) {
+	for _, name := range sorts.SortedKeys(r.topology.topics) {
 		source, state := r.topology.topics[name], image.MirroredTopic(name)
 		isOwn, former := state.Mirror == r.name, image.StateAtDeletion(r.name, name)
 		switch {

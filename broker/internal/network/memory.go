@@ -61,7 +61,7 @@ func (m *requestMemory) setMax(limit int64) {
 func (m *requestMemory) lock() {
 	m.mu.Lock()
 	m.slack.Store(0)
-	for cpu := range m.unsettled.All() {
+	for cpu := range percpu.All(&m.unsettled) {
 		if cpu.small.Load() != 0 {
 			m.small += cpu.small.Swap(0)
 		}
@@ -78,7 +78,7 @@ func (m *requestMemory) unlock() {
 	case m.max == 0:
 		m.slack.Store(math.MaxInt64)
 	case m.small+m.large < m.max/4*3:
-		m.slack.Store(m.max / 8 / int64(m.unsettled.Len()))
+		m.slack.Store(m.max / 8 / int64(percpu.Len(&m.unsettled)))
 	}
 	m.mu.Unlock()
 }
@@ -86,9 +86,9 @@ func (m *requestMemory) unlock() {
 // local returns the caller's CPU's unsettled change of small or large.
 func (m *requestMemory) local(small bool) *atomic.Int64 {
 	if small {
-		return &m.unsettled.Local().small
+		return &percpu.Local(&m.unsettled).small
 	}
-	return &m.unsettled.Local().large
+	return &percpu.Local(&m.unsettled).large
 }
 
 func (m *requestMemory) isWithinSlack(unsettled int64) bool {

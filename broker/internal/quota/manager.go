@@ -173,7 +173,7 @@ func requestTime(busy time.Duration, size int) time.Duration {
 // nothing is recorded unless a request quota is set.
 func (m *Manager) RecordExempt(busy time.Duration, size int) {
 	if m.Has(Request) {
-		e := m.exempt.Local()
+		e := percpu.Local(&m.exempt)
 		e.mu.Lock()
 		defer e.mu.Unlock()
 		if e.used == nil {
@@ -188,7 +188,7 @@ func (m *Manager) ExemptPercentage() (sum float64) {
 	if m == nil {
 		return 0
 	}
-	for e := range m.exempt.All() {
+	for e := range percpu.All(&m.exempt) {
 		e.mu.Lock()
 		if e.used != nil {
 			sum += e.used.PerSecond(time.Now()) / Request.unit()

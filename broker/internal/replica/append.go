@@ -178,10 +178,10 @@ func (m *Manager) Await(batches []Appended, timeout time.Duration, done func(exp
 		done(false)
 		return
 	}
-	keys := make([]*Replica, 0, len(batches))
+	lists := make([]*purgatory.List, 0, len(batches))
 	for i := range batches {
-		if batches[i].replica != nil {
-			keys = append(keys, batches[i].replica)
+		if r := batches[i].replica; r != nil {
+			lists = append(lists, &r.waiting.produces)
 		}
 	}
 	m.produces.Watch(&purgatory.Operation{
@@ -194,7 +194,7 @@ func (m *Manager) Await(batches []Appended, timeout time.Duration, done func(exp
 		},
 		OnExpire: func() { done(true) },
 		Deadline: m.now().Add(timeout),
-	}, keys...)
+	}, lists...)
 }
 
 // allFinal reports whether every batch is acknowledged or has failed.

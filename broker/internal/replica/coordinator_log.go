@@ -14,11 +14,11 @@ import (
 
 // CoordinatorLog lets coordinators read and write the partitions of their internal topics. It implements
 // coordinator.Log.
-type CoordinatorLog struct{ *Manager }
+type CoordinatorLog struct{ Replicas *Manager }
 
 // CheckAppend returns an error if Append would currently reject a batch because of the leadership or the ISR size.
 func (c CoordinatorLog) CheckAppend(tp kafka.TopicPartition, epoch kafka.LeaderEpoch) error {
-	r, err := c.Replica(tp)
+	r, err := c.Replicas.Replica(tp)
 	if err != nil {
 		return err
 	}
@@ -37,7 +37,7 @@ func (c CoordinatorLog) Append(
 func (c CoordinatorLog) AppendAs(
 	tp kafka.TopicPartition, epoch kafka.LeaderEpoch, batch record.Batch, as producerstate.Append,
 ) (kafka.Offset, error) {
-	r, err := c.Replica(tp)
+	r, err := c.Replicas.Replica(tp)
 	if err != nil {
 		return kafka.UnknownOffset, err
 	}
@@ -55,7 +55,7 @@ const coordinatorReadBytes = 1 << 20
 func (c CoordinatorLog) Read(
 	ctx context.Context, tp kafka.TopicPartition, fn func(record.Batch) error,
 ) (kafka.Offset, error) {
-	r, err := c.Replica(tp)
+	r, err := c.Replicas.Replica(tp)
 	if err != nil {
 		return kafka.UnknownOffset, err
 	}
@@ -107,7 +107,7 @@ func eachBatch(buf []byte, fn func(record.Batch) error) (next kafka.Offset, err 
 // On a follower, a new leader may have replaced the records that the local coordinator wrote. The follower's high
 // watermark would then wrongly show them as committed.
 func (c CoordinatorLog) HighWatermark(tp kafka.TopicPartition) kafka.Offset {
-	r, err := c.Replica(tp)
+	r, err := c.Replicas.Replica(tp)
 	if err != nil {
 		return 0
 	}
@@ -121,7 +121,7 @@ func (c CoordinatorLog) HighWatermark(tp kafka.TopicPartition) kafka.Offset {
 
 // OnHighWatermark calls fn with each new high watermark until cancel is called.
 func (c CoordinatorLog) OnHighWatermark(tp kafka.TopicPartition, fn func(kafka.Offset)) (cancel func()) {
-	r, err := c.Replica(tp)
+	r, err := c.Replicas.Replica(tp)
 	if err != nil {
 		return func() {}
 	}
@@ -131,7 +131,7 @@ func (c CoordinatorLog) OnHighWatermark(tp kafka.TopicPartition, fn func(kafka.O
 // MaxBatchSize returns the smaller of the partition's max.message.bytes and segment.bytes, or 0 if this node does not
 // host the partition.
 func (c CoordinatorLog) MaxBatchSize(tp kafka.TopicPartition) int {
-	r, err := c.Replica(tp)
+	r, err := c.Replicas.Replica(tp)
 	if err != nil {
 		return 0
 	}

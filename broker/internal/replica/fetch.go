@@ -186,9 +186,9 @@ type Fetch struct {
 	manager   *Manager
 	replicas  []*Replica
 	operation purgatory.Operation
-	// watched holds the keys under which the fetch waits in the purgatory: its fetch session if it has one, and
-	// otherwise its replicas.
-	watched []any
+	// watched holds the lists in which the fetch waits: that of its fetch session if it has one, and otherwise those
+	// of its replicas.
+	watched []*purgatory.List
 	// idle is true if the fetch waits for IdleWait.
 	idle bool
 }
@@ -201,7 +201,7 @@ func (m *Manager) Fetch(f *Fetch) bool {
 	if f.Session != nil {
 		// If an earlier request of this fetch session is still in its long poll, end it, because this request replaces
 		// it.
-		m.fetches.Check(f.Session.Session())
+		f.Session.Session().Waiting.Check()
 	}
 	if f.skipEarlyPartitions() {
 		f.RefreshPartitions() // If this fails, the early partitions remain in the list, and return their errors.
@@ -293,7 +293,7 @@ func (m *Manager) AwaitFetch(f *Fetch) {
 	}
 	wait := f.MaxWait
 	f.idle = f.IdleWait > wait && f.Session != nil &&
-		f.Session.WaitIdle(func(s *fetchsession.Session) { m.fetches.Check(s) })
+		f.Session.WaitIdle(func(s *fetchsession.Session) { s.Waiting.Check() })
 	if f.idle {
 		wait = f.IdleWait
 	}
@@ -308,23 +308,15 @@ func (m *Manager) AwaitFetch(f *Fetch) {
 	f.operation.Deadline = m.now().Add(wait)
 	f.watched = f.watched[:0]
 	if f.Session != nil {
-		f.watched = append(f.watched, f.Session.Session())
+		f.watched = append(f.watched, &f.Session.Session().Waiting)
 	} else {
 		for _, r := range f.replicas {
 			if r != nil {
-				f.watched = append(f.watched, r)
+				f.watched = append(f.watched, &r.waiting.fetches)
 			}
 		}
 	}
 	m.fetches.Watch(&f.operation, f.watched...)
-}
-
-// waitingFetches returns the fetches that wait under a key of Manager.fetches.
-func waitingFetches(key any) *purgatory.List {
-	if s, ok := key.(*fetchsession.Session); ok {
-		return &s.Waiting
-	}
-	return &key.(*Replica).waiting.fetches
 }
 
 // ForceComplete makes a waiting fetch complete soon with the records that are available. It may be called at any time
@@ -668,7 +660,7 @@ func (r *Replica) onFollowerFetch(params FetchParams, w *FetchPartition, got *Fe
 		time.AfterFunc(wait, r.advanceHighWatermark)
 	}
 	r.advanceHighWatermark()
-	r.manager.deletes.Check(r)
+	r.waiting.deletes.Check()
 }
 
 // probePartitions checks the partitions of a long poll and reports whether it should respond now. It runs on the

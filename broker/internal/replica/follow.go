@@ -128,7 +128,7 @@ func (r *Replica) followHighWatermark(epoch kafka.LeaderEpoch, highWatermark kaf
 	r.mu.RUnlock()
 	if now != before {
 		r.wakeFetches() // Wake the consumers that fetch from this follower, because its high watermark has advanced.
-		r.manager.produces.Check(r)
+		r.waiting.produces.Check()
 	}
 }
 

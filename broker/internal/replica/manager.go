@@ -68,9 +68,9 @@ type Manager struct {
 
 	image atomic.Pointer[metadata.Image]
 
-	produces *purgatory.Purgatory[*Replica]
-	fetches  *purgatory.Purgatory[any] // The purgatory's keys are of type *Replica or *fetchsession.Session.
-	deletes  *purgatory.Purgatory[*Replica]
+	produces *purgatory.Purgatory
+	fetches  *purgatory.Purgatory
+	deletes  *purgatory.Purgatory
 	isr      isrChanges
 	checks   checkLists
 	// creations holds the fetch sessions that wait for a replica to be created (see Fetch.skipEarlyPartitions).
@@ -93,9 +93,9 @@ func New(options Options) *Manager {
 		options:  options,
 		replicas: make(map[kafka.TopicPartition]*Replica),
 		topics:   topicStats{byName: make(map[string]*TopicStats)},
-		produces: purgatory.New("Produce", func(r *Replica) *purgatory.List { return &r.waiting.produces }),
-		fetches:  purgatory.New("Fetch", waitingFetches),
-		deletes:  purgatory.New("DeleteRecords", func(r *Replica) *purgatory.List { return &r.waiting.deletes }),
+		produces: purgatory.New(),
+		fetches:  purgatory.New(),
+		deletes:  purgatory.New(),
 		isr:      isrChanges{newWorkQueue[*partition.ISRChange]()},
 
 		assignments: newDirAssignments(),
@@ -257,7 +257,7 @@ func (m *Manager) runChanges(changes []func(), wakeups *fetchWakeups) {
 			isDone = true
 		case <-time.After(interval):
 		}
-		wakeups.take().flushWith(m, &m.creations)
+		wakeups.take().flushWith(&m.creations)
 	}
 }
 

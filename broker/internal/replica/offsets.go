@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"moldau.dev/moldau/broker/internal/base/purgatory"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/internal/kafka"
@@ -101,7 +102,7 @@ func (m *Manager) AwaitHighWatermark(ctx context.Context, tp kafka.TopicPartitio
 		r.mu.RLock()
 		defer r.mu.RUnlock()
 		return r.offsetNotAvailable() == nil
-	}, r)
+	}, &r.waiting.produces)
 }
 
 // latestOffset returns the end offset that is visible to the requesting client. For a consumer, unavailable is
@@ -190,7 +191,7 @@ func (m *Manager) DeleteRecords(ctx context.Context, timeout time.Duration, dele
 			d.Err = m.deleteRecords(d)
 		}
 	}
-	var replicas []*Replica
+	var lists []*purgatory.List
 	for i := range deletions {
 		d := &deletions[i]
 		if d.Err == nil {
@@ -200,7 +201,7 @@ func (m *Manager) DeleteRecords(ctx context.Context, timeout time.Duration, dele
 			d.LowWatermark, d.replica = kafka.UnknownOffset, nil
 			continue
 		}
-		replicas = append(replicas, d.replica)
+		lists = append(lists, &d.replica.waiting.deletes)
 	}
 	m.deletes.Wait(ctx, deadline, func() bool {
 		for i := range deletions {
@@ -209,7 +210,7 @@ func (m *Manager) DeleteRecords(ctx context.Context, timeout time.Duration, dele
 			}
 		}
 		return true
-	}, replicas...)
+	}, lists...)
 	for i := range deletions {
 		if d := &deletions[i]; d.isPending() {
 			d.Err = kerr.RequestTimedOut

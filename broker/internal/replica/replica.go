@@ -145,7 +145,7 @@ func (r *Replica) moveHighWatermark() (moved, sole bool) {
 	for _, l := range listeners {
 		l.fn(highWatermark)
 	}
-	r.manager.produces.Check(r)
+	r.waiting.produces.Check()
 	return true, sole
 }
 
@@ -155,7 +155,7 @@ func (r *Replica) recheckWaiters() {
 	r.advanceHighWatermark()
 	// Check the waiting Produce requests even if the high watermark has not moved. Some of them wait only for an fsync,
 	// and some must fail because of a disk error.
-	r.manager.produces.Check(r)
+	r.waiting.produces.Check()
 	r.wakeIfLogStartMoved()
 	if r.Log().Offline() != nil {
 		r.wakeFetches()
@@ -232,9 +232,8 @@ func (r *Replica) retire() {
 
 // wakeFetches wakes all fetches that wait for the replica.
 func (r *Replica) wakeFetches() {
-	fetches := r.manager.fetches
-	r.sessions.Changed(func(s *fetchsession.Session) { fetches.Check(s) })
-	fetches.Check(r)
+	r.sessions.Changed(func(s *fetchsession.Session) { s.Waiting.Check() })
+	r.waiting.fetches.Check()
 }
 
 // wakeIfLogStartMoved wakes the waiting fetches if the log start offset has changed since the last call.
@@ -278,13 +277,12 @@ func (w *fetchWakeups) take() *fetchWakeups {
 // flush wakes the fetches. It must not be called concurrently with add.
 func (w *fetchWakeups) flush() {
 	if len(w.replicas) > 0 {
-		w.flushWith(w.replicas[0].manager, nil)
+		w.flushWith(nil)
 	}
 }
 
 // flushWith is like flush, but also wakes the sessions in others, which may be nil.
-func (w *fetchWakeups) flushWith(m *Manager, others *fetchsession.Watchers) {
-	fetches := m.fetches
+func (w *fetchWakeups) flushWith(others *fetchsession.Watchers) {
 	collect := func(s *fetchsession.Session) { w.sessions = append(w.sessions, s) }
 	if others != nil {
 		others.Changed(collect)
@@ -294,10 +292,10 @@ func (w *fetchWakeups) flushWith(m *Manager, others *fetchsession.Watchers) {
 	}
 	slices.SortFunc(w.sessions, (*fetchsession.Session).Compare)
 	for _, s := range slices.Compact(w.sessions) {
-		fetches.Check(s)
+		s.Waiting.Check()
 	}
 	for _, r := range w.replicas {
-		fetches.Check(r)
+		r.waiting.fetches.Check()
 	}
 	clear(w.replicas)
 	clear(w.sessions)
@@ -307,12 +305,12 @@ func (w *fetchWakeups) flushWith(m *Manager, others *fetchsession.Watchers) {
 // wakeAll wakes all operations that wait for the replica, after its leader, replicas or ISR may have changed. It
 // leaves the waiting fetches that have a session to wakeups, unless that is nil.
 func (r *Replica) wakeAll(wakeups *fetchWakeups) {
-	r.manager.produces.Check(r)
+	r.waiting.produces.Check()
 	// The flush can be seconds away, if the same metadata change creates many logs. Do the cheap part now.
 	r.sessions.Activate()
-	r.manager.fetches.Check(r)
+	r.waiting.fetches.Check()
 	wakeups.add(r)
-	r.manager.deletes.Check(r)
+	r.waiting.deletes.Check()
 }
 
 // checkReadable returns an error unless the replica may serve a request with the given leader epoch. It returns

@@ -7,8 +7,8 @@ import (
 	"errors"
 	"io/fs"
 	"path/filepath"
-	"slices"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/vfs"
 )
 
@@ -93,7 +93,7 @@ func (s *Scrubber) checkpoint() checkpoint {
 			c.Damaged = append(c.Damaged, positionIn(key.log.TopicPartition(), key.base))
 		}
 	}
-	slices.SortFunc(c.Damaged, func(a, b position) int {
+	sorts.SortFunc(c.Damaged, func(a, b position) int {
 		return cmp.Or(a.topicPartition().Compare(b.topicPartition()), cmp.Compare(a.Offset, b.Offset))
 	})
 	return c

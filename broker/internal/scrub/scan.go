@@ -8,6 +8,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/base/admission"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/scrubtag"
 )
@@ -100,7 +101,7 @@ func (s *Scrubber) Start(topics []string) scrubtag.Status {
 }
 
 func (s *Scrubber) sortedLogs() []*storage.Log {
-	return slices.SortedFunc(slices.Values(s.options.Logs.Logs()), func(a, b *storage.Log) int {
+	return sorts.SortedFunc(slices.Values(s.options.Logs.Logs()), func(a, b *storage.Log) int {
 		return a.TopicPartition().Compare(b.TopicPartition())
 	})
 }

@@ -30,7 +30,7 @@ func newCoordinator(opts *Options, stats *Stats) *Coordinator {
 		Topic:             kafka.ShareGroupStateTopic,
 		DefaultPartitions: int32(b.ShareCoordinatorStateTopicNumPartitions),
 		NodeID:            opts.NodeID,
-		Log:               replica.CoordinatorLog{Manager: opts.Replicas},
+		Log:               replica.CoordinatorLog{Replicas: opts.Replicas},
 		Codec:             sharestate.Codec{},
 		Logger:            opts.Logger,
 		Threads:           b.ShareCoordinatorThreads,

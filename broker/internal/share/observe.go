@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"iter"
-	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -12,6 +11,7 @@ import (
 	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/share/sharestate"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
@@ -94,7 +94,7 @@ func (s *Service) Positions(ctx context.Context) (all []sharestate.Position) {
 			all = append(all, found[i]...)
 		}
 	}
-	slices.SortFunc(all, func(a, b sharestate.Position) int {
+	sorts.SortFunc(all, func(a, b sharestate.Position) int {
 		return cmp.Or(cmp.Compare(a.Group, b.Group), a.TopicPartition.Compare(b.TopicPartition))
 	})
 	return all

@@ -22,7 +22,7 @@ type Persister struct {
 	local *Coordinator
 	// senders batch the requests to remote share coordinators. There are several senders, because a request covers only
 	// one group. With a single sender, each group's write would block all other groups until it is replicated.
-	senders [8]peer.Batcher[sharestate.Key, sharestate.Request, map[Partition]stateResult]
+	senders [8]stateSender
 	// creating is a lock that is held while __share_group_state is being created.
 	creating chan struct{}
 }
@@ -44,14 +44,18 @@ func retry(ctx context.Context, try func() (done bool)) {
 	}
 }
 
+// stateSender is implemented by peer.Batcher.
+type stateSender interface {
+	Send(to kafka.NodeID, key sharestate.Key, req sharestate.Request, done func(map[Partition]stateResult, error))
+}
+
 func newPersister(opts *Options, local *Coordinator, connect func(name string) *peer.Client) *Persister {
 	p := &Persister{opts: opts, local: local, creating: make(chan struct{}, 1)}
 	for i := range p.senders {
-		c := &p.senders[i]
-		c.Client = connect("Persister")
-		c.Request = requestOf
-		c.Parse = resultsOf
-		c.CanBatch = func(a, b sharestate.Request) bool { return a.API == b.API && a.Key.Group == b.Key.Group }
+		p.senders[i] = &peer.Batcher[sharestate.Key, sharestate.Request, map[Partition]stateResult]{
+			Client: connect("Persister"), Request: requestOf, Parse: resultsOf,
+			CanBatch: func(a, b sharestate.Request) bool { return a.API == b.API && a.Key.Group == b.Key.Group },
+		}
 	}
 	return p
 }
@@ -142,7 +146,7 @@ func (p *Persister) send(req sharestate.Request, done func(stateResult)) {
 	case log.Leader == p.opts.NodeID:
 		p.local.submit(req, done)
 	default:
-		sender := &p.senders[kafka.CoordinatorPartition(req.Key.Group, int32(len(p.senders)))]
+		sender := p.senders[kafka.CoordinatorPartition(req.Key.Group, int32(len(p.senders)))]
 		sender.Send(log.Leader, req.Key, req, func(results map[Partition]stateResult, err error) {
 			a, ok := results[Partition{req.Key.TopicID, req.Key.Partition}]
 			if err != nil {

@@ -2,12 +2,12 @@ package share
 
 import (
 	"cmp"
-	"slices"
 	"sync/atomic"
 	"time"
 
 	"moldau.dev/moldau/broker/internal/base/histogram"
 	"moldau.dev/moldau/broker/internal/share/sharepartition"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/nodetag"
 )
@@ -108,7 +108,7 @@ func (s *Service) Snapshot() (all []PartitionInfo) {
 		}
 		p.mu.Unlock()
 	}
-	slices.SortFunc(all, func(a, b PartitionInfo) int {
+	sorts.SortFunc(all, func(a, b PartitionInfo) int {
 		return cmp.Or(cmp.Compare(a.Group, b.Group), a.TopicPartition.Compare(b.TopicPartition))
 	})
 	return all

@@ -116,7 +116,7 @@ type CleanStats struct {
 
 // cleaning is the state of one compaction pass over the segments of a log.
 type cleaning struct {
-	*Log
+	log     *Log
 	ctx     context.Context
 	options CleanOptions
 	pass    *compaction.Pass
@@ -143,7 +143,7 @@ func (l *Log) Clean(ctx context.Context, o CleanOptions) (CleanStats, error) {
 		return CleanStats{}, ErrCleaningAborted
 	}
 	defer l.rewriting.Store(false)
-	c := &cleaning{Log: l, ctx: ctx, options: o}
+	c := &cleaning{log: l, ctx: ctx, options: o}
 	if err := c.beginPass(); err != nil || c.pass == nil {
 		return c.stats, err
 	}
@@ -169,43 +169,43 @@ func (l *Log) Clean(ctx context.Context, o CleanOptions) (CleanStats, error) {
 // beginPass creates the compaction pass from a consistent snapshot of the log's state. It leaves c.pass nil if the log
 // has no dirty bytes.
 func (c *cleaning) beginPass() error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.startTruncations = c.truncations.Load() &^ 1
-	c.minLagMs = c.Config().MinCompactionLagMs
+	c.log.mu.Lock()
+	defer c.log.mu.Unlock()
+	c.startTruncations = c.log.truncations.Load() &^ 1
+	c.minLagMs = c.log.Config().MinCompactionLagMs
 	if err := c.checkAborted(); err != nil {
 		return err
 	}
-	backlog, err := c.backlogLocked()
+	backlog, err := c.log.backlogLocked()
 	c.stats.From, c.stats.End = backlog.FirstDirtyOffset, backlog.FirstDirtyOffset
 	if err != nil || backlog.DirtyBytes == 0 {
 		return err
 	}
-	deletesEnd := c.tierLimit(c.deletesLimit.Load())
+	deletesEnd := c.log.tierLimit(c.log.deletesLimit.Load())
 	if c.options.KeepDeletes {
 		deletesEnd = 0
 	}
 	o := compaction.Options{
 		FirstDirtyOffset:       backlog.FirstDirtyOffset,
 		FirstUncleanableOffset: backlog.FirstUncleanableOffset,
-		Producers:              c.producers.LastRecords(c.HighWatermark()),
-		NowMs:                  c.dir.env.nowMs(),
-		DeleteRetentionMs:      c.Config().DeleteRetentionMs,
-		DeletesEnd:             min(deletesEnd, c.IndexLimit()),
-		IsDelayTopic:           c.Config().Queue.IsDelayTopic(),
+		Producers:              c.log.producers.LastRecords(c.log.HighWatermark()),
+		NowMs:                  c.log.dir.env.nowMs(),
+		DeleteRetentionMs:      c.log.Config().DeleteRetentionMs,
+		DeletesEnd:             min(deletesEnd, c.log.IndexLimit()),
+		IsDelayTopic:           c.log.Config().Queue.IsDelayTopic(),
 		IsInTier:               func(t AbortedTxn) bool { return t.LastOffset >= deletesEnd },
 		Memory:                 c.options.Memory,
 		LoadFactor:             c.options.LoadFactor,
 	}
 	_, _ = rand.Read(o.Secret[:]) // crypto/rand.Read never fails.
-	list := c.segmentList()
-	list = list[floorSegmentIndex(list, c.LogStartOffset()):]
+	list := c.log.segmentList()
+	list = list[floorSegmentIndex(list, c.log.LogStartOffset()):]
 	for _, s := range list {
 		if o.Aborted, _, err = s.CollectAborted(o.Aborted, 0, math.MaxInt64); err != nil {
-			return c.readError(err)
+			return c.log.readError(err)
 		}
 	}
-	c.cleaningStarted.Store(true)
+	c.log.cleaningStarted.Store(true)
 	c.sources = list[:floorSegmentIndex(list, o.FirstUncleanableOffset)]
 	c.pass = compaction.NewPass(o)
 	return nil
@@ -214,12 +214,13 @@ func (c *cleaning) beginPass() error {
 // checkAborted returns an error if the compaction pass must stop, for example because the log was closed, truncated or
 // reconfigured. If segments are given, it also returns an error if the first of them has been removed from the log.
 func (c *cleaning) checkAborted(segments ...*segment.Segment) error {
-	if err := c.Offline(); err != nil {
+	if err := c.log.Offline(); err != nil {
 		return err
 	}
-	config, list := c.Config(), c.segmentList()
-	if c.closed.Load() || c.deleted.Load() || c.truncations.Load() != c.startTruncations || !config.Cleanup.Compact ||
-		config.MinCompactionLagMs > c.minLagMs || c.AwaitsRepair() || c.pass != nil && c.pass.End() > c.TableLimit() ||
+	l := c.log
+	config, list := l.Config(), l.segmentList()
+	if l.closed.Load() || l.deleted.Load() || l.truncations.Load() != c.startTruncations || !config.Cleanup.Compact ||
+		config.MinCompactionLagMs > c.minLagMs || l.AwaitsRepair() || c.pass != nil && c.pass.End() > l.TableLimit() ||
 		len(segments) > 0 && list[floorSegmentIndex(list, segments[0].BaseOffset())] != segments[0] {
 		return ErrCleaningAborted
 	}
@@ -241,28 +242,28 @@ func (c *cleaning) run() error {
 	}
 	c.sources = c.sources[:floorSegmentIndex(c.sources, c.pass.End()-1)+1]
 	end := c.sources[len(c.sources)-1].NextOffset()
-	if err := c.prepareRecovery(c.ctx, end, func() error { return c.checkAborted() }); err != nil {
+	if err := c.log.prepareRecovery(c.ctx, end, func() error { return c.checkAborted() }); err != nil {
 		return err
 	}
 	// Compact the oldest segments first, so that an interrupted pass never leaves a value whose tombstone was removed.
 	for segments := describeSegments(c.sources); len(segments) > 0; {
-		n := compaction.GroupSize(segments, c.Config())
+		n := compaction.GroupSize(segments, c.log.Config())
 		if err := c.cleanGroup(c.sources[:n]); err != nil {
 			return err
 		}
 		segments = segments[n:]
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	c.log.mu.Lock()
+	defer c.log.mu.Unlock()
 	if err := c.checkAborted(); err != nil {
 		return err
 	}
 	c.stats.End = c.pass.End()
 	c.stats.Keyless = c.pass.NumKeyless()
 	c.stats.BufferUsed = c.pass.BufferUsed()
-	c.cleaned.Store(int64(c.stats.End))
-	c.dir.cleanedChanged.Store(true)
-	c.dir.wakeUp()
+	c.log.cleaned.Store(int64(c.stats.End))
+	c.log.dir.cleanedChanged.Store(true)
+	c.log.dir.wakeUp()
 	return nil
 }
 
@@ -348,9 +349,9 @@ func (c *cleaning) cleanGroup(old []*segment.Segment) error {
 	if err == nil {
 		c.sources = c.sources[len(old):]
 	} else if m.out != nil {
-		c.discardCleaned(m.out)
+		c.log.discardCleaned(m.out)
 	}
-	return cmp.Or(err, c.finishSwapOrRetry())
+	return cmp.Or(err, c.log.finishSwapOrRetry())
 }
 
 func (m *merge) replace() error {
@@ -374,11 +375,11 @@ func (m *merge) replace() error {
 	if err := m.writeBuffer(); err != nil {
 		return err
 	}
-	if err := m.out.Complete(); err != nil {
+	if err := m.out.segment.Complete(); err != nil {
 		return err
 	}
 	m.out.aborted = m.aborted
-	return m.swap([]*replacement{m.out}, m.old, func() error { return m.checkAborted(m.old[0]) })
+	return m.log.swap([]*replacement{m.out}, m.old, func() error { return m.checkAborted(m.old[0]) })
 }
 
 // filterBatch compacts one batch and writes the retained records to the new segment. The last batch of the old segments
@@ -418,7 +419,7 @@ func (m *merge) filterBatch(s *segment.Segment, b record.Batch) error {
 // beginOutput creates the new, compacted segment. If a single segment is being rewritten, it also copies that segment's
 // batches below offset end, which compaction has left unchanged.
 func (m *merge) beginOutput(end kafka.Offset) (err error) {
-	m.out, err = m.createReplacement(m.old[0].BaseOffset(), func() error { return m.checkAborted() })
+	m.out, err = m.log.createReplacement(m.old[0].BaseOffset(), func() error { return m.checkAborted() })
 	if err != nil || len(m.old) > 1 {
 		return err
 	}
@@ -442,5 +443,5 @@ func (m *merge) write(b record.Batch) error {
 func (m *merge) writeBuffer() error {
 	batches := m.buffer
 	m.buffer = m.buffer[:0]
-	return m.out.write(batches, m.Config().IndexIntervalBytes)
+	return m.out.write(batches, m.log.Config().IndexIntervalBytes)
 }

@@ -92,7 +92,7 @@ type groupCommit struct {
 	state    commitState
 	onChange func()
 
-	node syncNode[*Log] // node is the log's entry in the sync queue of its log directory. It is guarded by flusher.mu.
+	node syncNode // node is the log's entry in the sync queue of its log directory. It is guarded by flusher.mu.
 }
 
 // Flush blocks until all records below offset are on disk. It returns KAFKA_STORAGE_ERROR if they cannot be synced,
@@ -243,7 +243,7 @@ type flusher struct {
 	dir *logDir
 
 	mu        sync.Mutex // mu guards the fields below.
-	scheduler flushScheduler[*Log]
+	scheduler flushScheduler
 	// running counts the goroutines, and idle is signaled when none is left. A sync.WaitGroup could panic, because a
 	// metadata change can start a worker while Manager.Close waits.
 	running int

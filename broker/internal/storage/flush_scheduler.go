@@ -166,10 +166,10 @@ const (
 	background
 )
 
-// flushScheduler decides in which order the logs of one log directory are synced, and by how many workers. T is *Log
-// except in tests. The zero value is an idle scheduler.
-type flushScheduler[T any] struct {
-	foreground, background syncQueue[T]
+// flushScheduler decides in which order the logs of one log directory are synced, and by how many workers. The zero
+// value is an idle scheduler.
+type flushScheduler struct {
+	foreground, background syncQueue
 	// workers is the number of running workers, not counting one that is performing a whole-disk sync.
 	workers int
 	// wholeDisk indicates that a whole-disk sync is in progress.
@@ -179,7 +179,7 @@ type flushScheduler[T any] struct {
 }
 
 // enqueue adds a log to a queue and reports whether the caller must start a new worker.
-func (s *flushScheduler[T]) enqueue(n *syncNode[T], priority syncPriority) (startWorker bool) {
+func (s *flushScheduler) enqueue(n *syncNode, priority syncPriority) (startWorker bool) {
 	isPromoted := n.isPromoted
 	n.isPromoted = false
 	if priority == foreground || isPromoted {
@@ -201,14 +201,14 @@ func (s *flushScheduler[T]) enqueue(n *syncNode[T], priority syncPriority) (star
 
 // promote moves a log from the background queue to the foreground queue, and reports whether the caller must start a
 // new worker. The call can overtake the enqueue of the background request, which then uses the foreground queue.
-func (s *flushScheduler[T]) promote(n *syncNode[T]) (startWorker bool) {
+func (s *flushScheduler) promote(n *syncNode) (startWorker bool) {
 	n.isPromoted = true
 	return s.background.remove(n) && s.enqueue(n, foreground)
 }
 
 // next returns the next log for a worker to sync. If there is none, it decrements the worker count and returns nil, and
 // the worker must exit.
-func (s *flushScheduler[T]) next() *syncNode[T] {
+func (s *flushScheduler) next() *syncNode {
 	n := s.foreground.pop()
 	if n == nil && !s.wholeDisk {
 		n = s.background.pop()
@@ -221,7 +221,7 @@ func (s *flushScheduler[T]) next() *syncNode[T] {
 
 // deferSync postpones a log's sync by moving the log to the end of the high-priority sync queue, and reports whether it
 // did. If no other log is in that queue, the sync is not postponed, because the worker would be idle.
-func (s *flushScheduler[T]) deferSync(n *syncNode[T]) bool {
+func (s *flushScheduler) deferSync(n *syncNode) bool {
 	if s.foreground.length == 0 {
 		return false
 	}
@@ -234,7 +234,7 @@ func (s *flushScheduler[T]) deferSync(n *syncNode[T]) bool {
 //
 // It returns nil if such a sync is already running, or if preferWhole reports that syncing the logs one by one is
 // cheaper.
-func (s *flushScheduler[T]) beginWholeDisk(preferWhole func(logs int) bool) []T {
+func (s *flushScheduler) beginWholeDisk(preferWhole func(logs int) bool) []*Log {
 	queued := s.foreground.length + s.background.length
 	if s.wholeDisk || queued == 0 || !preferWhole(queued) {
 		return nil
@@ -243,37 +243,37 @@ func (s *flushScheduler[T]) beginWholeDisk(preferWhole func(logs int) bool) []T 
 	// Do not count this worker while it syncs the whole file system. That may take long, and a high-priority sync
 	// request must be able to start another worker.
 	s.workers--
-	logs := make([]T, 0, queued)
+	logs := make([]*Log, 0, queued)
 	return s.background.drain(s.foreground.drain(logs))
 }
 
 // endWholeDisk records that the sync of the whole file system has finished. The worker that ran it is available for
 // other syncs again.
-func (s *flushScheduler[T]) endWholeDisk() {
+func (s *flushScheduler) endWholeDisk() {
 	s.wholeDisk = false
 	s.workers++
 }
 
 // observe adds the duration of a single-log sync to the moving average, with a weight of 1/8.
-func (s *flushScheduler[T]) observe(took time.Duration) {
+func (s *flushScheduler) observe(took time.Duration) {
 	s.averageSyncTime += (took - s.averageSyncTime) / 8
 }
 
 // syncNode is a log's entry in a syncQueue. Each log embeds its node, so queueing does not allocate.
-type syncNode[T any] struct {
-	log  T
-	next *syncNode[T]
+type syncNode struct {
+	log  *Log
+	next *syncNode
 	// isPromoted makes the next enqueue use the foreground queue.
 	isPromoted bool
 }
 
 // syncQueue is an intrusive FIFO queue. A node can be in at most one queue at a time.
-type syncQueue[T any] struct {
-	first, last *syncNode[T]
+type syncQueue struct {
+	first, last *syncNode
 	length      int
 }
 
-func (q *syncQueue[T]) push(n *syncNode[T]) {
+func (q *syncQueue) push(n *syncNode) {
 	if q.last == nil {
 		q.first = n
 	} else {
@@ -284,7 +284,7 @@ func (q *syncQueue[T]) push(n *syncNode[T]) {
 }
 
 // pop removes and returns the first node, or returns nil if the queue is empty.
-func (q *syncQueue[T]) pop() *syncNode[T] {
+func (q *syncQueue) pop() *syncNode {
 	n := q.first
 	if n == nil {
 		return nil
@@ -299,7 +299,7 @@ func (q *syncQueue[T]) pop() *syncNode[T] {
 }
 
 // remove takes n out of the queue, and reports whether it was there.
-func (q *syncQueue[T]) remove(n *syncNode[T]) (isFound bool) {
+func (q *syncQueue) remove(n *syncNode) (isFound bool) {
 	for range q.length {
 		if first := q.pop(); first == n {
 			isFound = true
@@ -311,7 +311,7 @@ func (q *syncQueue[T]) remove(n *syncNode[T]) (isFound bool) {
 }
 
 // drain empties the queue and appends its logs to dst.
-func (q *syncQueue[T]) drain(dst []T) []T {
+func (q *syncQueue) drain(dst []*Log) []*Log {
 	for n := q.pop(); n != nil; n = q.pop() {
 		dst = append(dst, n.log)
 	}

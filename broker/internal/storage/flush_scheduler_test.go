@@ -132,14 +132,16 @@ func TestGroupCommitIsPostponedOnceToCollectMoreRequests(t *testing.T) {
 	}
 }
 
-func newNode(name string) *syncNode[string] { return &syncNode[string]{log: name} }
+func newNode(name string) *syncNode {
+	return &syncNode{log: &Log{tp: kafka.TopicPartition{Topic: name}}}
+}
 
 // checkWorkerSyncs checks that a worker receives the given logs in order and is then told to exit.
-func checkWorkerSyncs(t *testing.T, s *flushScheduler[string], want ...string) {
+func checkWorkerSyncs(t *testing.T, s *flushScheduler, want ...string) {
 	t.Helper()
 	var got []string
 	for n := s.next(); n != nil; n = s.next() {
-		got = append(got, n.log)
+		got = append(got, n.log.tp.Topic)
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got logs %q, want %q", got, want)
@@ -147,7 +149,7 @@ func checkWorkerSyncs(t *testing.T, s *flushScheduler[string], want ...string) {
 }
 
 func TestFlushSchedulerRunsHighPrioritySyncsFirst(t *testing.T) {
-	var s flushScheduler[string]
+	var s flushScheduler
 	s.enqueue(newNode("background 1"), background)
 	s.enqueue(newNode("foreground 1"), foreground)
 	s.enqueue(newNode("background 2"), background)
@@ -165,7 +167,7 @@ func TestForegroundRequestPromotesLogFromBackgroundQueue(t *testing.T) {
 			t.Errorf("request %d: got promote %t, want %t", i, got, want)
 		}
 	}
-	var s flushScheduler[string]
+	var s flushScheduler
 	queued, overtaken := newNode("queued"), newNode("overtaken")
 	s.enqueue(newNode("background 1"), background)
 	s.enqueue(queued, background)
@@ -177,7 +179,7 @@ func TestForegroundRequestPromotesLogFromBackgroundQueue(t *testing.T) {
 }
 
 func TestFlushSchedulerAddsWorkersOnlyWhileSyncsAreSlow(t *testing.T) {
-	var s flushScheduler[string]
+	var s flushScheduler
 	started := 0
 	check := func(name string, want int) {
 		t.Helper()
@@ -198,7 +200,7 @@ func TestFlushSchedulerAddsWorkersOnlyWhileSyncsAreSlow(t *testing.T) {
 }
 
 func TestSyncIsPostponedOnlyIfAnotherHighPrioritySyncIsQueued(t *testing.T) {
-	var s flushScheduler[string]
+	var s flushScheduler
 	s.enqueue(newNode("a"), foreground)
 	s.enqueue(newNode("c"), background)
 	a := s.next()
@@ -213,15 +215,16 @@ func TestSyncIsPostponedOnlyIfAnotherHighPrioritySyncIsQueued(t *testing.T) {
 }
 
 func TestOnlyHighPrioritySyncsStartDuringFileSystemSync(t *testing.T) {
-	var s flushScheduler[string]
+	var s flushScheduler
 	atLeastTwo := func(logs int) bool { return logs >= 2 }
-	s.enqueue(newNode("a"), background)
+	a, b := newNode("a"), newNode("b")
+	s.enqueue(a, background)
 	if got := s.beginWholeDisk(atLeastTwo); got != nil {
-		t.Fatalf("got a whole-disk sync of %q, want none for a single log", got)
+		t.Fatalf("got a whole-disk sync of %d logs, want none for a single log", len(got))
 	}
-	s.enqueue(newNode("b"), foreground)
-	if got := s.beginWholeDisk(atLeastTwo); !slices.Equal(got, []string{"b", "a"}) {
-		t.Fatalf("got a whole-disk sync of %q, want b and a", got)
+	s.enqueue(b, foreground)
+	if got := s.beginWholeDisk(atLeastTwo); !slices.Equal(got, []*Log{b.log, a.log}) {
+		t.Fatalf("got a whole-disk sync of %d logs, want b and then a", len(got))
 	}
 
 	if s.enqueue(newNode("c"), background) {
@@ -231,7 +234,7 @@ func TestOnlyHighPrioritySyncsStartDuringFileSystemSync(t *testing.T) {
 		t.Error("a foreground request did not start a worker during the whole-disk sync")
 	}
 	if got := s.beginWholeDisk(atLeastTwo); got != nil {
-		t.Errorf("got a second concurrent whole-disk sync of %q", got)
+		t.Errorf("got a second concurrent whole-disk sync of %d logs", len(got))
 	}
 	checkWorkerSyncs(t, &s, "d")
 

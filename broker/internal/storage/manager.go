@@ -15,6 +15,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -489,7 +490,7 @@ func (m *Manager) Logs() []*Log {
 // DamagedLogs returns the logs that are offline because they are damaged, sorted by partition.
 func (m *Manager) DamagedLogs() []*Log {
 	damaged := slices.DeleteFunc(m.Logs(), func(l *Log) bool { return l.damage == nil })
-	slices.SortFunc(damaged, func(a, b *Log) int { return a.tp.Compare(b.tp) })
+	sorts.SortFunc(damaged, func(a, b *Log) int { return a.tp.Compare(b.tp) })
 	return damaged
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -134,7 +135,7 @@ func (m *Manager) addFuture(l, current *Log) *Future {
 // future log may be missing the last records.
 func (m *Manager) resumeMove(tp kafka.TopicPartition, topicID, dirID kafka.UUID) error {
 	futures := m.futuresOf(tp)
-	slices.SortFunc(futures, func(a, b *Future) int {
+	sorts.SortFunc(futures, func(a, b *Future) int {
 		return cmp.Or(cmp.Compare(b.log.LastEpoch(), a.log.LastEpoch()),
 			cmp.Compare(b.log.LogEndOffset(), a.log.LogEndOffset()))
 	})

@@ -163,7 +163,7 @@ func (l *Log) runRepair(
 		err = r.completeOutput()
 	}
 	if err == nil {
-		r.outputs[len(r.outputs)-1].SetNextOffset(end)
+		r.outputs[len(r.outputs)-1].segment.SetNextOffset(end)
 		err = l.swap(r.outputs, old, r.checkUnchanged)
 	}
 	if err != nil {
@@ -174,7 +174,7 @@ func (l *Log) runRepair(
 
 // fetchRange passes the batches of a damaged range from the sources to each. It skips deleted records.
 func (i *inspection) fetchRange(r segment.DamagedRange, sources []Source, each func(batch []byte) error) error {
-	from := max(r.Start, i.LogStartOffset())
+	from := max(r.Start, i.log.LogStartOffset())
 	if from >= r.End {
 		return nil
 	}
@@ -193,7 +193,7 @@ func (i *inspection) fetchRange(r segment.DamagedRange, sources []Source, each f
 	// Compaction only removes records, so batches of the same total size are the same batches. The size is unknown if
 	// the file has lost its end, but a log without compaction has a record at every offset.
 	sameSize := size > 0 && size == r.EndPosition-r.Position
-	if !sameSize && (covered < r.End || i.Config().Cleanup.Compact) {
+	if !sameSize && (covered < r.End || i.log.Config().Cleanup.Compact) {
 		return ErrReplicasDiffer
 	}
 	return nil
@@ -262,7 +262,7 @@ func (i *inspection) splitVerified(data []byte, low, from, end kafka.Offset) (ba
 		case b.BaseOffset() < low || b.NextOffset() <= from || b.NextOffset() > end:
 			return batches, fmt.Errorf("its batch has the offsets %d to %d", b.BaseOffset(), b.LastOffset())
 		}
-		if err := segment.EpochFunc(i.retainedEpochAt).Check(b); err != nil {
+		if err := segment.EpochFunc(i.log.retainedEpochAt).Check(b); err != nil {
 			return batches, err
 		}
 		batches, low = append(batches, b), b.NextOffset()
@@ -273,8 +273,8 @@ func (i *inspection) splitVerified(data []byte, low, from, end kafka.Offset) (ba
 func (r *repair) copyRecords(source Source, from, end kafka.Offset) error {
 	// A concurrent fetch may have read aborted records that the source has removed. It needs their entries as long as
 	// their markers exist. If the old entries are damaged, only that fetch is affected.
-	known, _ := r.abortedTxns(from, end)
-	txns := producerstate.New(r.tp, nil)
+	known, _ := r.log.abortedTxns(from, end)
+	txns := producerstate.New(r.log.tp, nil)
 	next := r.first.BaseOffset()
 	if err := r.beginOutput(next); err != nil {
 		return err
@@ -282,8 +282,8 @@ func (r *repair) copyRecords(source Source, from, end kafka.Offset) error {
 	var size int64 // size counts the current output with its references resolved, as the tier must store it.
 	err := r.fetchBatches([]Source{source}, next, from, end, func(b record.Batch) error {
 		out := r.outputs[len(r.outputs)-1]
-		full := size > 0 && size+int64(b.ResolvedSize()) > r.settings.Load().limits.SegmentBytes
-		if full || !out.CanHoldOffset(b.LastOffset()) {
+		full := size > 0 && size+int64(b.ResolvedSize()) > r.log.settings.Load().limits.SegmentBytes
+		if full || !out.segment.CanHoldOffset(b.LastOffset()) {
 			if b.LastOffset()-next > math.MaxInt32 {
 				next = b.BaseOffset()
 			}
@@ -324,8 +324,8 @@ func (r *repair) abortedIn(s *segment.Segment) (all []AbortedTxn, err error) {
 		all, _, err = s.CollectAborted(nil, 0, math.MaxInt64)
 		return all, err
 	}
-	txns := producerstate.New(r.tp, nil)
-	list := r.segmentList()
+	txns := producerstate.New(r.log.tp, nil)
+	list := r.log.segmentList()
 	var none segment.DamagedRange
 	for _, earlier := range list[:floorSegmentIndex(list, s.BaseOffset())+1] {
 		err := earlier.ForEachIntact(r.ctx, none, none, r.verifyOptions(), func(b []byte) error {
@@ -360,9 +360,9 @@ func (r *repair) beginOutput(base kafka.Offset) error {
 		if err := r.completeOutput(); err != nil {
 			return err
 		}
-		r.outputs[len(r.outputs)-1].SetNextOffset(base)
+		r.outputs[len(r.outputs)-1].segment.SetNextOffset(base)
 	}
-	out, err := r.createReplacement(base, r.checkUnchanged)
+	out, err := r.log.createReplacement(base, r.checkUnchanged)
 	if out != nil {
 		r.outputs = append(r.outputs, out)
 	}
@@ -386,7 +386,7 @@ func (r *repair) write(batch []byte) error {
 func (r *repair) splitAtReference(b record.Batch) error {
 	out := r.outputs[len(r.outputs)-1]
 	isReference := b.Magic() == record.Magic && b.IsReference()
-	if out.Size() == 0 && len(r.buffer) == 0 {
+	if out.segment.Size() == 0 && len(r.buffer) == 0 {
 		r.takesReferences = isReference
 	}
 	if !isReference || r.takesReferences {
@@ -405,12 +405,12 @@ func (r *repair) splitAtReference(b record.Batch) error {
 func (r *repair) writeBuffer() error {
 	batches := r.buffer
 	r.buffer = r.buffer[:0]
-	return r.outputs[len(r.outputs)-1].write(batches, r.Config().IndexIntervalBytes)
+	return r.outputs[len(r.outputs)-1].write(batches, r.log.Config().IndexIntervalBytes)
 }
 
 func (r *repair) completeOutput() error {
 	if err := r.writeBuffer(); err != nil {
 		return err
 	}
-	return r.outputs[len(r.outputs)-1].Complete()
+	return r.outputs[len(r.outputs)-1].segment.Complete()
 }

@@ -126,7 +126,7 @@ func (l *Log) floorSegment(offset kafka.Offset) *segment.Segment {
 
 // inspection is a long read of some segments that holds no lock, and stops if the log changes them.
 type inspection struct {
-	*Log
+	log              *Log
 	ctx              context.Context
 	startTruncations uint32
 	// first is the oldest of the segments.
@@ -137,13 +137,13 @@ type inspection struct {
 
 // inspectLocked starts an inspection at the segment that contains offset.
 func (l *Log) inspectLocked(ctx context.Context, offset kafka.Offset) *inspection {
-	return &inspection{Log: l, ctx: ctx, startTruncations: l.truncations.Load() &^ 1, first: l.floorSegment(offset)}
+	return &inspection{log: l, ctx: ctx, startTruncations: l.truncations.Load() &^ 1, first: l.floorSegment(offset)}
 }
 
 // checkUnchanged returns an error if the inspection must stop.
 func (i *inspection) checkUnchanged() error {
-	if i.checkUsable() != nil || i.deleted.Load() || i.truncations.Load() != i.startTruncations ||
-		i.floorSegment(i.first.BaseOffset()) != i.first {
+	if i.log.checkUsable() != nil || i.log.deleted.Load() || i.log.truncations.Load() != i.startTruncations ||
+		i.log.floorSegment(i.first.BaseOffset()) != i.first {
 		return ErrLogChanged
 	}
 	return i.ctx.Err()
@@ -164,7 +164,7 @@ func (i *inspection) verifyOptions() segment.VerifyOptions {
 		}
 		return i.checkUnchanged()
 	}
-	return segment.VerifyOptions{EpochAt: i.retainedEpochAt, LogStart: i.LogStartOffset(), OnRead: onRead}
+	return segment.VerifyOptions{EpochAt: i.log.retainedEpochAt, LogStart: i.log.LogStartOffset(), OnRead: onRead}
 }
 
 // Scrub verifies the segment that contains offset, up to its current end, and returns the offset that follows the
@@ -225,8 +225,8 @@ func (l *Log) beginVerification(ctx context.Context, offset kafka.Offset) (*insp
 
 // publish stores the result of a verification in the segment, unless the log has changed.
 func (i *inspection) publish(damage *segment.Damage) error {
-	i.mu.Lock()
-	defer i.mu.Unlock()
+	i.log.mu.Lock()
+	defer i.log.mu.Unlock()
 	if err := i.checkUnchanged(); err != nil {
 		return err
 	}

@@ -29,7 +29,7 @@ import (
 
 // replacement is a segment that compaction or a repair writes, and the entries for its transaction index.
 type replacement struct {
-	*segment.Cleaned
+	segment *segment.Cleaned
 	aborted []segment.AbortedTxn
 }
 
@@ -41,8 +41,8 @@ func (l *Log) createReplacement(base kafka.Offset, check func() error) (*replace
 	if err := cmp.Or(l.finishSwapLocked(), check()); err != nil {
 		return nil, err
 	}
-	r := &replacement{Cleaned: segment.NewCleaned(l.path, base, l.dir.env.nowMs())}
-	return r, r.Create()
+	r := &replacement{segment: segment.NewCleaned(l.path, base, l.dir.env.nowMs())}
+	return r, r.segment.Create()
 }
 
 // write appends verified batches.
@@ -50,11 +50,11 @@ func (r *replacement) write(batches []byte, indexInterval int) error {
 	if len(batches) == 0 {
 		return nil
 	}
-	if r.Size()+int64(len(batches)) > math.MaxInt32 {
+	if r.segment.Size()+int64(len(batches)) > math.MaxInt32 {
 		// Compaction can make a segment grow, because setting a delete horizon re-encodes the record timestamps.
-		return &segment.CorruptError{File: r.Path(), Err: errors.New("the cleaned segment would exceed 2 GiB")}
+		return &segment.CorruptError{File: r.segment.Path(), Err: errors.New("the cleaned segment would exceed 2 GiB")}
 	}
-	return r.Append(batches, segment.Limits{IndexInterval: indexInterval})
+	return r.segment.Append(batches, segment.Limits{IndexInterval: indexInterval})
 }
 
 // swap replaces old segments with completed new ones, unless check fails. If it fails, the log is unchanged.
@@ -65,12 +65,12 @@ func (l *Log) swap(cleaned []*replacement, old []*segment.Segment, check func() 
 		return err
 	}
 	for _, c := range cleaned {
-		if err := c.Prepare(c.aborted); err != nil {
+		if err := c.segment.Prepare(c.aborted); err != nil {
 			return err
 		}
 	}
 	for _, c := range cleaned[1:] {
-		if err := cmp.Or(c.Commit(), l.dir.disk.SyncDir(l.Dir())); err != nil {
+		if err := cmp.Or(c.segment.Commit(), l.dir.disk.SyncDir(l.Dir())); err != nil {
 			return err
 		}
 	}
@@ -93,12 +93,12 @@ func (l *Log) commitSwap(cleaned []*replacement, old []*segment.Segment, check f
 	if err := check(); err != nil {
 		return err
 	}
-	if err := cleaned[0].Commit(); err != nil {
+	if err := cleaned[0].segment.Commit(); err != nil {
 		return err
 	}
 	var added []*segment.Segment
 	for _, c := range cleaned {
-		added = append(added, c.Segment)
+		added = append(added, c.segment.Segment)
 	}
 	list := l.segmentList()
 	first := slices.Index(list, old[0])
@@ -109,8 +109,8 @@ func (l *Log) commitSwap(cleaned []*replacement, old []*segment.Segment, check f
 // discardCleaned discards new segments that will not replace the originals. finishSwap removes their files.
 func (l *Log) discardCleaned(cleaned ...*replacement) {
 	for _, c := range cleaned {
-		c.Retire()
-		c.Release()
+		c.segment.Retire()
+		c.segment.Release()
 	}
 	l.fileOpsMu.Lock()
 	defer l.fileOpsMu.Unlock()
@@ -144,13 +144,13 @@ func (l *Log) finishSwapLocked() error {
 		// The log is closed or offline, so leave the .swap files in place. They replace the old segments when the log
 		// is next opened.
 		for _, c := range l.pendingSwap {
-			c.Retire()
+			c.segment.Retire()
 		}
 	} else if err := finishSwaps(l.dir, l.Dir()); err != nil {
 		return err
 	}
 	for _, c := range l.pendingSwap {
-		c.Release()
+		c.segment.Release()
 	}
 	l.pendingSwap = nil
 	return nil

@@ -9,13 +9,12 @@ import (
 	"errors"
 	"iter"
 	"log/slog"
-	"maps"
-	"slices"
 	"sync"
 	"time"
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/history"
@@ -148,7 +147,7 @@ func (m *Manager) Settings() tableconfig.Broker { return m.opts.Config().Iceberg
 func (m *Manager) Topics() (names []string, changed <-chan struct{}) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return slices.Sorted(maps.Keys(m.tables)), m.changed
+	return sorts.SortedKeys(m.tables), m.changed
 }
 
 // lookUp returns a copy of the state of a table, and the metadata of its topic. The metadata is nil if there is no such

@@ -16,6 +16,7 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
 	"moldau.dev/moldau/broker/internal/tiering/remoteread"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 	"moldau.dev/moldau/internal/lake/source"
@@ -102,7 +103,7 @@ func (m *Manager) checkResults() ([]storetag.Damage, *storetag.CheckStatus) {
 			delete(m.checks.damaged, id)
 		}
 	}
-	slices.SortFunc(all, func(a, b storetag.Damage) int { return cmp.Compare(a.Key, b.Key) })
+	sorts.SortFunc(all, func(a, b storetag.Damage) int { return cmp.Compare(a.Key, b.Key) })
 	if m.checks.last == nil {
 		return all, nil
 	}

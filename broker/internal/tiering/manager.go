@@ -24,6 +24,7 @@ import (
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
 	"moldau.dev/moldau/broker/internal/tiering/remoteread"
 	"moldau.dev/moldau/internal/base/admission"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -267,7 +268,7 @@ func (m *Manager) partitionOf(r *replica.Replica) *partition {
 func (m *Manager) sortedPartitions() []*partition {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return slices.SortedFunc(maps.Values(m.partitions), func(a, b *partition) int {
+	return sorts.SortedFunc(maps.Values(m.partitions), func(a, b *partition) int {
 		return cmp.Or(cmp.Compare(a.id.Topic, b.id.Topic), cmp.Compare(a.id.Partition, b.id.Partition))
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
 	"moldau.dev/moldau/broker/internal/tiering/remoteread"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -120,7 +121,7 @@ func (m *Manager) FindLargest(ctx context.Context, r *replica.Replica, atLeast i
 				candidates = append(candidates, piece.MaxTimestampMs)
 			}
 		}
-		slices.Sort(candidates)
+		sorts.Sort(candidates)
 		slices.Reverse(candidates)
 		return slices.Compact(candidates)
 	})

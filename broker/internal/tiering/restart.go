@@ -21,6 +21,7 @@ import (
 	"moldau.dev/moldau/broker/internal/tiering/remoteread"
 	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 )
@@ -269,7 +270,7 @@ func (t *term) offloadedRecords(ctx context.Context) (o storage.Offloaded, _ err
 	segments = slices.DeleteFunc(segments, func(s *remotemeta.Segment) bool {
 		return s.State != remotemeta.CopyFinished
 	})
-	slices.SortStableFunc(segments, func(a, b *remotemeta.Segment) int { // The newest comes first.
+	sorts.SortStableFunc(segments, func(a, b *remotemeta.Segment) int { // The newest comes first.
 		return cmp.Or(cmp.Compare(b.EpochAt(b.End-1), a.EpochAt(a.End-1)), cmp.Compare(b.End, a.End))
 	})
 	log, limit := t.replica.Log(), kafka.Offset(math.MaxInt64)

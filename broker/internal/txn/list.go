@@ -3,7 +3,6 @@ package txn
 import (
 	"context"
 	"errors"
-	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kbin"
@@ -11,6 +10,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/broker/internal/txn/txnstate"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -66,7 +66,7 @@ func (s *Service) List(ctx context.Context, matches func(*txnstate.Transaction) 
 			return Listing{}, responseError(err)
 		}
 	}
-	slices.SortFunc(l.Records, func(a, b txnstate.Record) int {
+	sorts.SortFunc(l.Records, func(a, b txnstate.Record) int {
 		return strings.Compare(a.TransactionalID, b.TransactionalID)
 	})
 	return l, nil

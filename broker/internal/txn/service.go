@@ -93,7 +93,7 @@ func NewService(opts Options) *Service {
 		Topic:             kafka.TransactionStateTopic,
 		DefaultPartitions: int32(opts.Config().TransactionStateLogNumPartitions),
 		NodeID:            opts.NodeID,
-		Log:               replica.CoordinatorLog{Manager: opts.Replicas},
+		Log:               replica.CoordinatorLog{Replicas: opts.Replicas},
 		Codec:             txnstate.Codec{},
 		NewShard:          s.newShard,
 		Logger:            opts.Logger,

@@ -55,36 +55,39 @@ type session struct {
 	admin *admin.Client
 }
 
+// action is the work of a command that needs the cluster.
+type action func(ctx context.Context, s *session, args []string) error
+
 // run wraps f as the RunE function of a command that needs the cluster. It connects, calls f, and converts the error of
 // f for the terminal.
-func (t *commandGroup) run(
-	f func(ctx context.Context, s *session, args []string) error,
-) func(*cobra.Command, []string) error {
-	return func(cmd *cobra.Command, args []string) error {
-		kafkaClient, err := t.conn.FailFastClient(cmd.Context())
-		if err != nil {
-			return err
-		}
-		defer kafkaClient.Close()
-		timeout, err := t.conn.RequestTimeout()
-		if err != nil {
-			return err
-		}
-		onProgress := progressLine(t.env)
-		if t.notesProgress {
-			onProgress = progressNotes(t.env)
-		}
-		s := &session{commandGroup: t, kafka: kafkaClient, admin: admin.New(kafkaClient, admin.Options{
-			RequestTimeout: timeout,
-			OnProgress:     onProgress,
-			OnWarning:      func(message string) { t.env.Notef("moldau: %s", message) },
-			Dial:           t.conn.DirectClient,
-			NewClient:      func(opts ...kgo.Opt) (*kgo.Client, error) { return t.conn.Client(cmd.Context(), opts...) },
-			Now:            t.env.Now,
-		})}
-		defer s.admin.WatchController(cmd.Context())()
-		return s.commandError(f(cmd.Context(), s, args))
+func (t *commandGroup) run(f action) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error { return t.connectAndRun(cmd, args, f) }
+}
+
+func (t *commandGroup) connectAndRun(cmd *cobra.Command, args []string, f action) error {
+	kafkaClient, err := t.conn.FailFastClient(cmd.Context())
+	if err != nil {
+		return err
 	}
+	defer kafkaClient.Close()
+	timeout, err := t.conn.RequestTimeout()
+	if err != nil {
+		return err
+	}
+	onProgress := progressLine(t.env)
+	if t.notesProgress {
+		onProgress = progressNotes(t.env)
+	}
+	s := &session{commandGroup: t, kafka: kafkaClient, admin: admin.New(kafkaClient, admin.Options{
+		RequestTimeout: timeout,
+		OnProgress:     onProgress,
+		OnWarning:      func(message string) { t.env.Notef("moldau: %s", message) },
+		Dial:           t.conn.DirectClient,
+		NewClient:      func(opts ...kgo.Opt) (*kgo.Client, error) { return t.conn.Client(cmd.Context(), opts...) },
+		Now:            t.env.Now,
+	})}
+	defer s.admin.WatchController(cmd.Context())()
+	return s.commandError(f(cmd.Context(), s, args))
 }
 
 // progressLine returns a callback that shows the progress of an operation on standard error. It returns nil if

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka"
@@ -96,7 +97,7 @@ func (s *session) writeUnhealthy(unhealthy []admin.UnhealthyPartition) error {
 		}
 		return r
 	}
-	slices.SortStableFunc(unhealthy, func(a, b admin.UnhealthyPartition) int { return rank(a) - rank(b) })
+	sorts.SortStableFunc(unhealthy, func(a, b admin.UnhealthyPartition) int { return rank(a) - rank(b) })
 	for _, p := range unhealthy[:min(limit, len(unhealthy))] {
 		state := s.env.Bad(p.State)
 		if p.State == admin.StateUnderReplicated {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
@@ -42,7 +43,7 @@ func (t *commandGroup) onMirror(
 	t.env.CompleteFlag(cmd, "topic", t.conn.CompleteTopics)
 	cmd.Args = cmdline.Args(1, 1)
 	cmd.RunE = t.run(func(ctx context.Context, s *session, args []string) error {
-		names := slices.Compact(slices.Sorted(slices.Values(*topics)))
+		names := slices.Compact(sorts.Sorted(slices.Values(*topics)))
 		return f(ctx, s, mirrortag.Selection{Mirror: args[0], Topics: names})
 	})
 	return cmd

@@ -18,7 +18,7 @@ type Confirmation struct {
 	cmd *cobra.Command
 	yes bool
 	// service is nil if the command changes the cluster through the Kafka protocol.
-	service *Service
+	service interface{ Announce(context.Context) error }
 }
 
 // NewConfirmation adds -y, --yes to a command.

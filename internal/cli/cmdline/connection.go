@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/version"
 	"moldau.dev/moldau/internal/cli/contexts"
 	"moldau.dev/moldau/internal/client/properties"
@@ -149,7 +150,7 @@ func newConnection(env *Env, extra []Property) *Connection {
 // not run.
 func (c *Connection) printProperties() error {
 	table := NewTable(c.env, "PROPERTY", "~MEANING")
-	for _, p := range slices.SortedFunc(slices.Values(c.properties()), func(a, b Property) int {
+	for _, p := range sorts.SortedFunc(slices.Values(c.properties()), func(a, b Property) int {
 		return strings.Compare(a.Name, b.Name)
 	}) {
 		table.Row(p.Name, p.Doc)
@@ -500,7 +501,7 @@ func (c *Connection) propertyNames() []string {
 	for i, p := range c.properties() {
 		names[i] = p.Name
 	}
-	slices.Sort(names)
+	sorts.Sort(names)
 	return names
 }
 

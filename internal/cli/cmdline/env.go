@@ -1,6 +1,7 @@
 package cmdline
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"os"
@@ -29,7 +30,13 @@ type Env struct {
 	// root is the root command, and conn is the connection of the running command. Suggest needs both. They are set
 	// before the command runs, and are nil if the command does not connect to a cluster.
 	root *cobra.Command
-	conn *Connection
+	conn commandTarget
+}
+
+// commandTarget is the cluster on which the running command acts. Connection implements it.
+type commandTarget interface {
+	announce(ctx context.Context) error
+	clusterFlags(cmd *cobra.Command) []string
 }
 
 // NewEnv returns an Env with the given streams, the environment variables of the process, and the wall clock.

@@ -4,11 +4,12 @@ import (
 	"context"
 	"errors"
 	"net"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/base/locked"
 )
 
 // A broker counts as unresponsive if a new connection receives no data within firstResponseTimeout although another
@@ -36,12 +37,13 @@ type failFastDialer struct {
 	next      dialContext
 	record    func(address string, err error)
 	responded atomic.Bool // responded is true once any broker has responded.
-	skipped   sync.Map    // skipped maps the address of an unresponsive broker to the time when it was detected.
+	// skipped maps the address of an unresponsive broker to the time when it was detected.
+	skipped locked.Map[string, time.Time]
 }
 
 func (i *failFastDialer) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	dialErr := &net.OpError{Op: "dial", Net: network, Err: errUnresponsive}
-	if since, ok := i.skipped.Load(address); ok && time.Since(since.(time.Time)) < skipDuration {
+	if since, ok := i.skipped.Load(address); ok && time.Since(since) < skipDuration {
 		i.record(address, dialErr)
 		return nil, dialErr
 	}

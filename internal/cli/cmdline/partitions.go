@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 )
 
@@ -27,7 +28,7 @@ func (p *Partitions) Set(text string) error {
 		return err
 	}
 	*p = append(*p, parsed...)
-	slices.Sort(*p)
+	sorts.Sort(*p)
 	*p = slices.Compact(*p)
 	return nil
 }

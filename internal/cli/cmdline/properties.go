@@ -1,13 +1,12 @@
 package cmdline
 
 import (
-	"maps"
-	"slices"
 	"strconv"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client/properties"
 )
 
@@ -96,6 +95,6 @@ func millisSetter(field func(*settings) *time.Duration) func(*settings, string) 
 	}
 }
 
-func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
+func sortedKeys[V any](m map[string]V) []string { return sorts.SortedKeys(m) }
 
 func itoa(n int32) string { return strconv.FormatInt(int64(n), 10) }

@@ -37,31 +37,33 @@ const Many = -1
 
 // Args returns a validator that accepts between minArgs and maxArgs arguments.
 func Args(minArgs, maxArgs int) cobra.PositionalArgs {
-	return func(cmd *cobra.Command, args []string) error {
-		n := len(args)
-		switch {
-		case n >= minArgs && (maxArgs == Many || n <= maxArgs):
-			return nil
-		case cmd.HasAvailableSubCommands():
-			return unknownCommand(cmd, args)
-		case maxArgs == 0 && strings.Contains(strings.Join(args, ""), "="):
-			// Do not print the arguments, because they may be part of a JAAS entry with a password.
-			return WithHint(Usagef("%s takes no arguments, but got %d", commandName(cmd), n),
-				"put a flag before each key=value, and quote values that contain spaces")
-		case maxArgs == 0:
-			return WithHint(Usagef("%s takes no arguments, but got %q", commandName(cmd), args), "see '%s --help'",
-				cmd.CommandPath())
-		}
-		want := human.Count(minArgs, "argument")
-		switch {
-		case minArgs != maxArgs && n < minArgs:
-			want = "at least " + want
-		case minArgs != maxArgs:
-			want = "at most " + human.Count(maxArgs, "argument")
-		}
-		return WithHint(Usagef("%s requires %s, but got %d", commandName(cmd), want, n), "the usage is: %s",
-			cmd.UseLine())
+	return func(cmd *cobra.Command, args []string) error { return checkArgs(cmd, args, minArgs, maxArgs) }
+}
+
+func checkArgs(cmd *cobra.Command, args []string, minArgs, maxArgs int) error {
+	n := len(args)
+	switch {
+	case n >= minArgs && (maxArgs == Many || n <= maxArgs):
+		return nil
+	case cmd.HasAvailableSubCommands():
+		return unknownCommand(cmd, args)
+	case maxArgs == 0 && strings.Contains(strings.Join(args, ""), "="):
+		// Do not print the arguments, because they may be part of a JAAS entry with a password.
+		return WithHint(Usagef("%s takes no arguments, but got %d", commandName(cmd), n),
+			"put a flag before each key=value, and quote values that contain spaces")
+	case maxArgs == 0:
+		return WithHint(Usagef("%s takes no arguments, but got %q", commandName(cmd), args), "see '%s --help'",
+			cmd.CommandPath())
 	}
+	want := human.Count(minArgs, "argument")
+	switch {
+	case minArgs != maxArgs && n < minArgs:
+		want = "at least " + want
+	case minArgs != maxArgs:
+		want = "at most " + human.Count(maxArgs, "argument")
+	}
+	return WithHint(Usagef("%s requires %s, but got %d", commandName(cmd), want, n), "the usage is: %s",
+		cmd.UseLine())
 }
 
 // commandName returns the path of a command without the program name, which is already the prefix of every error

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -14,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/task"
@@ -34,7 +34,7 @@ func (g *commandGroup) newList() *cobra.Command {
 			}
 			return g.out.Write(all, func() error {
 				table := cmdline.NewTable(g.env, "~NAME", "TYPE", "~CLASS", "STATE", ">TASKS")
-				for _, name := range slices.Sorted(maps.Keys(all)) {
+				for _, name := range sorts.SortedKeys(all) {
 					if c := all[name]; c.Status != nil {
 						class := "-"
 						if c.Info != nil {
@@ -130,7 +130,7 @@ func (g *commandGroup) describe(c api.Expanded) error {
 		tasks.Row(t.ID, g.paint(t.State), t.WorkerID, firstLine(t.Trace))
 	}
 	settings := cmdline.NewTable(g.env, "SETTING", "~VALUE")
-	for _, key := range slices.Sorted(maps.Keys(c.Info.Config)) {
+	for _, key := range sorts.SortedKeys(c.Info.Config) {
 		settings.Row(key, c.Info.Config[key])
 	}
 	return cmp.Or(facts.Write(), g.env.Printf(""), tasks.Write(), g.env.Printf(""), settings.Write())

@@ -14,9 +14,9 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 )
 
@@ -62,7 +62,7 @@ func (s Store) Names() (names []string, _ error) {
 			names = append(names, name)
 		}
 	}
-	slices.Sort(names)
+	sorts.Sort(names)
 	return names, err
 }
 

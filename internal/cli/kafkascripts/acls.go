@@ -6,12 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka/acl"
@@ -248,7 +248,7 @@ func describeACLs(ctx context.Context, c *cluster, filter acl.Filter) ([]acl.Bin
 		return nil, err
 	}
 	all := acl.FromDescribeResponse(resp)
-	slices.SortFunc(all, acl.Binding.Compare)
+	sorts.SortFunc(all, acl.Binding.Compare)
 	return all, client.ExplainCode(resp.ErrorCode, resp.ErrorMessage)
 }
 
@@ -272,7 +272,7 @@ func printACLs(in *invocation, all []acl.Binding) {
 }
 
 func sortedPatterns(byPattern map[acl.Pattern][]acl.Binding) []acl.Pattern {
-	return slices.SortedFunc(maps.Keys(byPattern), comparePatterns)
+	return sorts.SortedKeysFunc(byPattern, comparePatterns)
 }
 
 func formatPattern(p acl.Pattern) string {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/acl"
 )
 
@@ -37,7 +38,7 @@ func requestedACLs(in *invocation) (map[acl.Pattern][]acl.Binding, error) {
 				b.Operation = op
 				bindings = append(bindings, b)
 			}
-			slices.SortFunc(bindings, acl.Binding.Compare)
+			sorts.SortFunc(bindings, acl.Binding.Compare)
 			wanted[p] = slices.Compact(bindings)
 		}
 	}
@@ -72,7 +73,7 @@ func aclPatterns(in *invocation) ([]acl.Pattern, error) {
 			PatternType: acl.Literal,
 		})
 	}
-	slices.SortFunc(patterns, comparePatterns)
+	sorts.SortFunc(patterns, comparePatterns)
 	return patterns, nil
 }
 

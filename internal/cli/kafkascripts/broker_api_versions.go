@@ -3,7 +3,6 @@ package kafkascripts
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,6 +13,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/jdk"
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/protocol"
@@ -154,7 +154,7 @@ func formatAPIVersions(versions []kmsg.ApiVersionsResponseApiKey) []string {
 		}
 	}
 	var lines []string
-	for _, key := range slices.Sorted(maps.Keys(byKey)) {
+	for _, key := range sorts.SortedKeys(byKey) {
 		lines = append(lines, byKey[key])
 	}
 	return lines

@@ -3,12 +3,13 @@ package kafkascripts
 import (
 	"cmp"
 	"context"
-	"maps"
 	"net"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // These constants are the entity types of kafka-configs.
@@ -212,7 +213,7 @@ type configChanges struct {
 
 // keys returns the removed keys, followed by the keys that are set.
 func (c configChanges) keys() []string {
-	return slices.Concat(c.removed, slices.Sorted(maps.Keys(c.set)))
+	return slices.Concat(c.removed, sorts.SortedKeys(c.set))
 }
 
 func alterConfigs(ctx context.Context, in *invocation, c *cluster, e configEntity) error {

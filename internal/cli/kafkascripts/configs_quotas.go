@@ -3,7 +3,6 @@ package kafkascripts
 import (
 	"context"
 	"fmt"
-	"maps"
 	"regexp"
 	"slices"
 	"strconv"
@@ -13,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/jdk"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/security/scram"
@@ -218,7 +218,7 @@ func alterCredentials(ctx context.Context, c *cluster, user string, changes conf
 			Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: user, Mechanism: int8(mechanism)}},
 		})
 	}
-	for _, name := range slices.Sorted(maps.Keys(changes.set)) {
+	for _, name := range sorts.SortedKeys(changes.set) {
 		mechanism, _ := scram.Parse(name)
 		upsertion, err := parseCredential(user, mechanism, changes.set[name])
 		if err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka"
@@ -145,7 +146,7 @@ func describeResource(
 	for _, r := range resp.Resources {
 		entries = append(entries, r.Configs...)
 	}
-	slices.SortFunc(entries, func(a, b kmsg.DescribeConfigsResponseResourceConfig) int {
+	sorts.SortFunc(entries, func(a, b kmsg.DescribeConfigsResponseResourceConfig) int {
 		return cmp.Compare(a.Name, b.Name)
 	})
 	return entries, firstError(resp)

@@ -3,11 +3,11 @@ package kafkascripts
 import (
 	"cmp"
 	"maps"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
@@ -88,7 +88,7 @@ func takeChoice[T any](p *consoleProperties, key, fallback string, choices map[s
 	choice, ok := choices[strings.ToLower(value)]
 	if !ok && p.err == nil {
 		p.reject(key, value)
-		p.err = cmdline.WithHint(p.err, "use one of %s", strings.Join(slices.Sorted(maps.Keys(choices)), ", "))
+		p.err = cmdline.WithHint(p.err, "use one of %s", strings.Join(sorts.SortedKeys(choices), ", "))
 	}
 	return choice
 }

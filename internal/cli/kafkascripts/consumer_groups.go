@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -148,7 +149,7 @@ func runGroupAction(ctx context.Context, in *invocation) error {
 		if err != nil {
 			return err
 		}
-		names = slices.Sorted(maps.Keys(groups))
+		names = sorts.SortedKeys(groups)
 	}
 	switch {
 	case in.has("describe"):
@@ -191,7 +192,7 @@ func listConsumerGroups(ctx context.Context, in *invocation, c *cluster) error {
 	maps.DeleteFunc(groups, func(_ string, g *client.Group) bool {
 		return types != nil && !types[g.Type] || states != nil && !states[strings.ToLower(g.State)]
 	})
-	names := slices.Sorted(maps.Keys(groups))
+	names := sorts.SortedKeys(groups)
 	if in.count("type", "state") == 0 {
 		for _, name := range names {
 			in.println(name)

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka"
@@ -79,7 +80,7 @@ func printGroupOffsets(ctx context.Context, in *invocation, c *cluster, g *clien
 		return err
 	}
 	members := slices.Clone(g.Members)
-	slices.SortStableFunc(members, func(a, b client.Member) int {
+	sorts.SortStableFunc(members, func(a, b client.Member) int {
 		return cmp.Compare(len(partitionsOf(b.Assigned)), len(partitionsOf(a.Assigned)))
 	})
 	var rows []paddedRow
@@ -147,7 +148,7 @@ func committedOffsets(ctx context.Context, c *cluster, g *client.Group) (map[kaf
 // partitionsOf returns the partitions of an assignment, sorted.
 func partitionsOf(a client.Assignment) []kafka.TopicPartition {
 	var partitions []kafka.TopicPartition
-	for _, topic := range slices.Sorted(maps.Keys(a)) {
+	for _, topic := range sorts.SortedKeys(a) {
 		for _, p := range a[topic] {
 			partitions = append(partitions, kafka.TopicPartition{Topic: topic, Partition: p})
 		}

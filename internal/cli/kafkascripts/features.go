@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/offline"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client/admin"
 )
 
@@ -131,7 +132,7 @@ func changeFeatures(ctx context.Context, in *invocation) error {
 		refusal, outcome = "Can not", "can be"
 	}
 	failures := 0
-	for _, name := range slices.Sorted(maps.Keys(levels)) {
+	for _, name := range sorts.SortedKeys(levels) {
 		target := ""
 		if verb != "disable" {
 			target = fmt.Sprint(" to ", levels[name])

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/broker/offline"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -183,7 +184,7 @@ func (m remoteLogMetadata) fields(class string) string {
 		return fmt.Sprintf("topicPartition=%s, state=%s, eventTimestampMs=%d, brokerId=%d",
 			m.TopicIDPartition, state, m.EventTimestampMs, m.BrokerID)
 	}
-	slices.SortFunc(m.SegmentLeaderEpochs, func(a, b struct{ LeaderEpoch, Offset int64 }) int {
+	sorts.SortFunc(m.SegmentLeaderEpochs, func(a, b struct{ LeaderEpoch, Offset int64 }) int {
 		return cmp.Compare(a.LeaderEpoch, b.LeaderEpoch)
 	})
 	var epochs []string

@@ -2,13 +2,13 @@ package kafkascripts
 
 import (
 	"context"
-	"maps"
 	"math"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -84,7 +84,7 @@ func runGetOffsets(ctx context.Context, in *invocation) error {
 	}
 	// Kafka sorts by the text topic-partition, so partition 10 precedes partition 2.
 	byText := func(a, b kafka.TopicPartition) int { return strings.Compare(a.String(), b.String()) }
-	for _, tp := range slices.SortedFunc(maps.Keys(offsets), byText) {
+	for _, tp := range sorts.SortedKeysFunc(offsets, byText) {
 		in.printf("%s:%d:%d\n", tp.Topic, tp.Partition, offsets[tp])
 	}
 	return ctx.Err()

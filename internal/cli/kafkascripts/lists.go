@@ -3,12 +3,12 @@ package kafkascripts
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -24,11 +24,11 @@ func joinValues[T any](values []T, separator string) string {
 // sortedSet returns the distinct values in ascending order. Scripts use this order where Kafka's tools print the
 // elements of a hash table.
 func sortedSet[T cmp.Ordered](values []T) []T {
-	return slices.Compact(slices.Sorted(slices.Values(values)))
+	return slices.Compact(sorts.Sorted(slices.Values(values)))
 }
 
 func sortedPartitions[V any](byPartition map[kafka.TopicPartition]V) []kafka.TopicPartition {
-	return slices.SortedFunc(maps.Keys(byPartition), kafka.TopicPartition.Compare)
+	return sorts.SortedKeysFunc(byPartition, kafka.TopicPartition.Compare)
 }
 
 // topicsOf returns the distinct topics of the partitions, sorted.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"strings"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -31,7 +31,7 @@ type replicaDirs map[replica]string
 
 // replicas returns the replicas, sorted by broker and partition.
 func (d replicaDirs) replicas() []replica {
-	return slices.SortedFunc(maps.Keys(d), func(a, b replica) int {
+	return sorts.SortedKeysFunc(d, func(a, b replica) int {
 		return cmp.Or(cmp.Compare(a.broker, b.broker), a.partition.Compare(b.partition))
 	})
 }

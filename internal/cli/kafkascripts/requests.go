@@ -3,11 +3,11 @@ package kafkascripts
 import (
 	"cmp"
 	"context"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -44,7 +44,7 @@ func (c *cluster) describe(ctx context.Context, includeFenced bool) (id string, 
 	for _, n := range resp.Brokers {
 		nodes = append(nodes, clusterNode(n))
 	}
-	slices.SortFunc(nodes, func(a, b clusterNode) int { return cmp.Compare(a.NodeID, b.NodeID) })
+	sorts.SortFunc(nodes, func(a, b clusterNode) int { return cmp.Compare(a.NodeID, b.NodeID) })
 	return resp.ClusterID, nodes, client.ExplainCode(resp.ErrorCode, resp.ErrorMessage)
 }
 

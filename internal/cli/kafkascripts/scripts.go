@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
@@ -67,7 +68,7 @@ func allScripts() []script {
 		storageScript(),
 		topicsScript(),
 	)
-	slices.SortFunc(scripts, func(a, b script) int { return strings.Compare(a.name, b.name) })
+	sorts.SortFunc(scripts, func(a, b script) int { return strings.Compare(a.name, b.name) })
 	return scripts
 }
 

@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
 	"moldau.dev/moldau/internal/base/propfile"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -73,7 +73,7 @@ func logDirectories(file string) ([]string, error) {
 		return nil, err
 	}
 	dirs := slices.Concat(static.Broker.LogDirs, []string{static.Broker.MetadataDir})
-	slices.Sort(dirs)
+	sorts.Sort(dirs)
 	return slices.Compact(dirs), nil
 }
 
@@ -181,7 +181,7 @@ func runStorageInfo(_ context.Context, in *invocation) error {
 	printFound(in, "log directory", "log directories", found)
 	if first != nil {
 		var pairs []string
-		for _, key := range slices.Sorted(maps.Keys(first)) {
+		for _, key := range sorts.SortedKeys(first) {
 			pairs = append(pairs, key+"="+first[key])
 		}
 		in.printf("Found metadata: {%s}\n\n", strings.Join(pairs, ", "))

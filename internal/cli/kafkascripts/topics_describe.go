@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/jdk"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka"
@@ -106,7 +107,7 @@ func newDescribedTopics(metadata []kmsg.MetadataResponseTopic) describedTopics {
 				elr: "N/A", lastKnownELR: "N/A",
 			})
 		}
-		slices.SortFunc(topic.partitions, func(a, b describedPartition) int {
+		sorts.SortFunc(topic.partitions, func(a, b describedPartition) int {
 			return cmp.Compare(a.partition, b.partition)
 		})
 		topics[topic.name] = topic

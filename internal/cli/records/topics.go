@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/spelling"
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
@@ -87,7 +87,7 @@ func partitionNumbers(topic kadm.TopicDetail) []int32 {
 	for p := range topic.Partitions {
 		numbers = append(numbers, p)
 	}
-	slices.Sort(numbers)
+	sorts.Sort(numbers)
 	return numbers
 }
 

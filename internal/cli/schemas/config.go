@@ -2,14 +2,13 @@ package schemas
 
 import (
 	"context"
-	"maps"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/cli/cmdline"
 )
 
@@ -76,7 +75,7 @@ func (t *commandGroup) showConfig(ctx context.Context, scope string) error {
 	}
 	return t.out.Write(settings, func() error {
 		facts := cmdline.NewFacts(t.env)
-		for _, name := range slices.Sorted(maps.Keys(settings)) {
+		for _, name := range sorts.SortedKeys(settings) {
 			if _, nested := settings[name].(map[string]any); nested {
 				settings[name] = "(use -o json to see it)"
 			}

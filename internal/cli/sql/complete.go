@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/sql/client"
 	"moldau.dev/moldau/internal/sql/restapi/wire"
@@ -52,7 +53,7 @@ func (c *completer) candidates(ctx context.Context, before, after string) (word 
 		}
 		candidates = append(candidates, candidate)
 	}
-	slices.Sort(candidates)
+	sorts.Sort(candidates)
 	return word, slices.Compact(candidates)
 }
 

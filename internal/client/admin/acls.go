@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/acl"
 )
 
@@ -145,7 +146,7 @@ func readACLs(ctx context.Context, from kmsg.Requestor) ([]acl.Binding, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the ACLs: %w", err)
 	}
-	return slices.SortedFunc(slices.Values(acl.FromDescribeResponse(resp)), acl.Binding.Compare), nil
+	return sorts.SortedFunc(slices.Values(acl.FromDescribeResponse(resp)), acl.Binding.Compare), nil
 }
 
 // aclPrincipal adds the type "User:" to a principal name that has no type.

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -230,7 +231,7 @@ func (cl *Client) addBrokers(ctx context.Context, metadata kadm.Metadata, o *ove
 	if len(nodes) == 0 {
 		return errors.New("the cluster has no broker that is ready")
 	}
-	slices.SortFunc(nodes, func(a, b Node) int { return int(a.NodeID) - int(b.NodeID) })
+	sorts.SortFunc(nodes, func(a, b Node) int { return int(a.NodeID) - int(b.NodeID) })
 	countPartitions(nodes, metadata.Topics)
 	o.Nodes = nodes
 	return nil

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // ClusterStatus combines the health, quorum and nodes of a cluster. Quorum is nil if the cluster does not report it.
@@ -331,7 +331,7 @@ func (o *overview) evaluateGaps(h *ClusterHealth, d diskStatus) {
 	}
 	add(kmsg.DescribeCluster, "the fenced brokers", o.FencedErr)
 	add(kmsg.DescribeQuorum, "the quorum", o.QuorumErr)
-	if failed := slices.Sorted(maps.Keys(d.errs)); len(failed) > 0 {
+	if failed := sorts.SortedKeys(d.errs); len(failed) > 0 {
 		what := fmt.Sprint("the disks of broker ", failed[0])
 		if len(failed) > 1 {
 			what += " and " + human.Count(len(failed)-1, "other broker")
@@ -401,7 +401,7 @@ func (h *ClusterHealth) awaitedBrokers() (brokers []int32) {
 	for _, p := range h.unhealthy {
 		brokers = append(brokers, p.WaitingFor...)
 	}
-	slices.Sort(brokers)
+	sorts.Sort(brokers)
 	return slices.Compact(brokers)
 }
 

@@ -3,11 +3,12 @@ package admin
 import (
 	"cmp"
 	"context"
-	"slices"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // diskStatus is the state of the log directories, as reported by the brokers.
@@ -34,7 +35,7 @@ func (d *diskStatus) add(broker int32, dirs []kadm.DescribedLogDir, err error) {
 		})
 		if dir.Err == nil && isFull(dir.TotalBytes, dir.UsableBytes) {
 			d.full = append(d.full, FullLogDir{broker, dir.Dir})
-			slices.SortStableFunc(d.full, func(a, b FullLogDir) int { return cmp.Compare(a.Broker, b.Broker) })
+			sorts.SortStableFunc(d.full, func(a, b FullLogDir) int { return cmp.Compare(a.Broker, b.Broker) })
 		}
 	}
 }

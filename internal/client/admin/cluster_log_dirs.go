@@ -3,10 +3,10 @@ package admin
 import (
 	"context"
 	"errors"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 )
 
@@ -98,7 +98,7 @@ func (cl *Client) ListReplicaLogs(ctx context.Context, req ListReplicaLogsReques
 			rows = append(rows, ReplicaLog{p.Topic, p.Partition, p.Broker, p.Dir, p.Size, p.OffsetLag, p.IsFuture})
 		}
 	}
-	slices.SortStableFunc(rows, func(a, b ReplicaLog) int {
+	sorts.SortStableFunc(rows, func(a, b ReplicaLog) int {
 		return comparePartitions(a.Topic, b.Topic, a.Partition, b.Partition)
 	})
 	return rows, failed.partialError()

@@ -3,11 +3,11 @@ package admin
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
@@ -60,8 +60,8 @@ func foreignTierPlugins(brokers kadm.ResourceConfigs) []MigrationObstacle {
 		}
 	}
 	found := []MigrationObstacle{}
-	for _, class := range slices.Sorted(maps.Keys(users)) {
-		slices.Sort(users[class])
+	for _, class := range sorts.SortedKeys(users) {
+		sorts.Sort(users[class])
 		found = append(found, MigrationObstacle{
 			"tiered storage with " + class, users[class], "records that exist only in remote storage cannot be read",
 		})

@@ -3,13 +3,13 @@ package admin
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/version"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
@@ -67,7 +67,7 @@ func ParseFeatures(r *kmsg.ApiVersionsResponse) []Feature {
 		}
 		list = append(list, f)
 	}
-	slices.SortFunc(list, func(a, b Feature) int { return strings.Compare(a.Feature, b.Feature) })
+	sorts.SortFunc(list, func(a, b Feature) int { return strings.Compare(a.Feature, b.Feature) })
 	return list
 }
 

@@ -3,12 +3,12 @@ package admin
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/spelling"
 	"moldau.dev/moldau/internal/kafka/config"
 )
@@ -72,7 +72,7 @@ func ParseConfigResource(kind, name string) (ConfigResource, error) {
 		}
 		return r, nil
 	}
-	slices.Sort(kinds)
+	sorts.Sort(kinds)
 	err := invalidf("unknown kind of resource %q: want one of %s", kind, strings.Join(kinds, ", "))
 	if near, ok := spelling.Nearest(kind, kinds); ok {
 		return ConfigResource{}, withHint(err, "did you mean %s?", near)
@@ -215,7 +215,7 @@ func toConfigEntries(kind kmsg.ConfigResourceType, configs []kmsg.DescribeConfig
 		}
 		list = append(list, e)
 	}
-	slices.SortFunc(list, func(a, b ConfigEntry) int { return strings.Compare(a.Key, b.Key) })
+	sorts.SortFunc(list, func(a, b ConfigEntry) int { return strings.Compare(a.Key, b.Key) })
 	return list
 }
 

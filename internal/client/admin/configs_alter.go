@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/spelling"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -38,7 +39,7 @@ func ParseConfigs(pairs []string) ([]Config, error) {
 		value = ExpandUnits(key, value)
 		configs = append(configs, Config{Key: key, Value: &value})
 	}
-	slices.SortFunc(configs, func(a, b Config) int { return strings.Compare(a.Key, b.Key) })
+	sorts.SortFunc(configs, func(a, b Config) int { return strings.Compare(a.Key, b.Key) })
 	return configs, nil
 }
 

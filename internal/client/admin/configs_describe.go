@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/spelling"
 	"moldau.dev/moldau/internal/client"
 )
@@ -95,7 +96,7 @@ func (cl *Client) ListSubscriptions(ctx context.Context) (_ []ResourceConfigs, e
 		}
 		rows = append(rows, ResourceConfigs{kindNames[kind], r.Name, entries})
 	}
-	slices.SortFunc(rows, func(a, b ResourceConfigs) int { return strings.Compare(a.Name, b.Name) })
+	sorts.SortFunc(rows, func(a, b ResourceConfigs) int { return strings.Compare(a.Name, b.Name) })
 	return rows, nil
 }
 

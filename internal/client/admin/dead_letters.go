@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/fetch"
@@ -205,7 +206,7 @@ func (cl *Client) ListDeadLetters(ctx context.Context, req ListDeadLettersReques
 }
 
 func (d *DeadLetters) keepNewest(limit int) {
-	slices.SortStableFunc(d.Letters, func(a, b DeadLetter) int { return a.Time.Compare(b.Time) })
+	sorts.SortStableFunc(d.Letters, func(a, b DeadLetter) int { return a.Time.Compare(b.Time) })
 	if n := len(d.Letters) - limit; limit > 0 && n > 0 {
 		d.Letters, d.Omitted = slices.Delete(d.Letters, 0, n), d.Omitted+n
 	}

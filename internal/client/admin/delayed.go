@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/backoff"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/extension/delaytag"
@@ -173,7 +174,7 @@ func (cl *Client) readDelayPartitions(ctx context.Context) ([]delaytag.Partition
 		return comparePartitions(a.Topic, b.Topic, a.Partition, b.Partition)
 	}
 	all := slices.Concat(results...)
-	slices.SortFunc(all, compare)
+	sorts.SortFunc(all, compare)
 	// Two brokers can report a partition during a change of its leader.
 	return slices.CompactFunc(all, func(a, b delaytag.PartitionStatus) bool { return compare(a, b) == 0 }), failed, nil
 }
@@ -262,7 +263,7 @@ func (cl *Client) ListDelayed(ctx context.Context, req ListDelayedRequest) (_ []
 				n, args.Cursor = n+len(page.Records), page.Next
 				hasMore = page.Next != nil && (req.Limit == 0 || n < req.Limit)
 			}
-			slices.SortStableFunc(records, func(a, b DelayedRecord) int { return a.Due.Compare(b.Due) })
+			sorts.SortStableFunc(records, func(a, b DelayedRecord) int { return a.Due.Compare(b.Due) })
 			if req.Limit > 0 {
 				records = records[:min(len(records), req.Limit)]
 			}

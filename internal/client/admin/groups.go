@@ -5,12 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -180,7 +179,7 @@ func (cl *Client) partitionsWithLag(
 	if len(topics) == 0 {
 		return rows, failed, nil
 	}
-	names := slices.Sorted(maps.Keys(topics))
+	names := sorts.SortedKeys(topics)
 	ends, err := cl.kadm.ListEndOffsets(ctx, names...)
 	if ignorePartial(err) != nil {
 		return nil, nil, err
@@ -220,7 +219,7 @@ func addUncommitted(rows []GroupPartition, ends kadm.ListedOffsets) []GroupParti
 }
 
 func sortPartitions(rows []GroupPartition) {
-	slices.SortFunc(rows, func(a, b GroupPartition) int {
+	sorts.SortFunc(rows, func(a, b GroupPartition) int {
 		return comparePartitions(a.Topic, b.Topic, a.Partition, b.Partition)
 	})
 }

@@ -55,7 +55,7 @@ func (c *DrillCheck) warnf(format string, args ...any) {
 
 // drill holds the state that the checks of one drill share.
 type drill struct {
-	*Client
+	client *Client
 	mirror *mirrortag.Mirror
 	// topics names the topics that are being mirrored.
 	topics []string
@@ -68,7 +68,7 @@ type drill struct {
 func (cl *Client) DrillMirror(ctx context.Context, sel mirrortag.Selection) (checks []DrillCheck, err error) {
 	defer convertError(&err)
 	defer cl.progressDone()
-	d := &drill{Client: cl, schemaIDs: map[string]map[int32]bool{}}
+	d := &drill{client: cl, schemaIDs: map[string]map[int32]bool{}}
 	if d.mirror, err = cl.DescribeMirror(ctx, mirrortag.DescribeArgs{Selection: sel}); err != nil {
 		return nil, err
 	}
@@ -100,7 +100,7 @@ func (d *drill) run(ctx context.Context) (checks []DrillCheck, _ error) {
 		{"writes", d.checkWrites},
 		{"users", d.checkUsers},
 	} {
-		d.progressf("checking the %s", step.name)
+		d.client.progressf("checking the %s", step.name)
 		c := DrillCheck{Name: step.name, Status: StatusPassed}
 		if err := step.run(ctx, &c); err != nil {
 			c.failf("%v", err)
@@ -170,7 +170,7 @@ func MirrorSyncProblems(m *mirrortag.Mirror, now time.Time) (problems []string) 
 
 func (d *drill) checkSync(_ context.Context, c *DrillCheck) error {
 	c.Summary = "topics, settings and group offsets are up to date"
-	c.Failures = MirrorSyncProblems(d.mirror, d.opts.Now())
+	c.Failures = MirrorSyncProblems(d.mirror, d.client.opts.Now())
 	if d.mirror.Sync.OffsetsAhead {
 		c.warnf("the group offsets are ahead of the records")
 	}
@@ -179,7 +179,7 @@ func (d *drill) checkSync(_ context.Context, c *DrillCheck) error {
 
 func (d *drill) checkSource(ctx context.Context, c *DrillCheck) error {
 	sel := mirrortag.Selection{Mirror: d.mirror.Spec.Name, Topics: d.topics}
-	differences, err := callMirror(ctx, d.Client, mirrortag.Compare, mirrortag.CompareArgs{Selection: sel})
+	differences, err := callMirror(ctx, d.client, mirrortag.Compare, mirrortag.CompareArgs{Selection: sel})
 	for _, difference := range differences {
 		if differs(difference) {
 			c.failf("%s differs from the source", difference.Topic)
@@ -190,7 +190,7 @@ func (d *drill) checkSource(ctx context.Context, c *DrillCheck) error {
 }
 
 func (d *drill) checkReplicas(ctx context.Context, c *DrillCheck) error {
-	status, err := d.ClusterStatus(ctx)
+	status, err := d.client.ClusterStatus(ctx)
 	if err != nil {
 		return err
 	}
@@ -210,12 +210,12 @@ func (d *drill) checkReplicas(ctx context.Context, c *DrillCheck) error {
 // checkWrites uses both coordinators. A standby may never have needed them, so it may be unable to create their topics.
 func (d *drill) checkWrites(ctx context.Context, c *DrillCheck) error {
 	c.Summary = "committed a transaction and an offset on a temporary topic"
-	ctx, cancel := context.WithTimeout(ctx, 2*d.opts.RequestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 2*d.client.opts.RequestTimeout)
 	defer cancel()
 	name := DrillPrefix + strings.ToLower(rand.Text()[:8])
 	defer d.cleanUp(ctx, name, c)
 	create := CreateTopicsRequest{Names: []string{name}, Partitions: 1, ReplicationFactor: ClusterDefault}
-	if _, err := d.CreateTopics(ctx, create); err != nil {
+	if _, err := d.client.CreateTopics(ctx, create); err != nil {
 		return err
 	}
 	if err := d.writeTransaction(ctx, name); err != nil {
@@ -223,7 +223,8 @@ func (d *drill) checkWrites(ctx context.Context, c *DrillCheck) error {
 	}
 	var offsets kadm.Offsets
 	offsets.AddOffset(name, 0, 1, -1)
-	if err := d.retryCoordinator(ctx, func() error { return d.kadm.CommitAllOffsets(ctx, name, offsets) }); err != nil {
+	commit := func() error { return d.client.kadm.CommitAllOffsets(ctx, name, offsets) }
+	if err := d.client.retryCoordinator(ctx, commit); err != nil {
 		return fmt.Errorf("commit an offset: %w", client.ExplainError(err, ""))
 	}
 	return nil
@@ -231,7 +232,7 @@ func (d *drill) checkWrites(ctx context.Context, c *DrillCheck) error {
 
 // writeTransaction commits one record to an empty topic, and reads it back.
 func (d *drill) writeTransaction(ctx context.Context, name string) error {
-	producer, err := kgo.NewClient(append(slices.Clone(d.kgo.Opts()), kgo.TransactionalID(name))...)
+	producer, err := kgo.NewClient(append(slices.Clone(d.client.kgo.Opts()), kgo.TransactionalID(name))...)
 	if err != nil {
 		return err
 	}
@@ -245,7 +246,7 @@ func (d *drill) writeTransaction(ctx context.Context, name string) error {
 	if err := client.CommitTransaction(ctx, producer); err != nil {
 		return err
 	}
-	topic, err := fetch.Lookup(ctx, d.kgo, name, fetch.Options{AwaitTransactions: true, Retries: discardRetries})
+	topic, err := fetch.Lookup(ctx, d.client.kgo, name, fetch.Options{AwaitTransactions: true, Retries: discardRetries})
 	if err != nil {
 		return err
 	}
@@ -258,10 +259,10 @@ func (d *drill) writeTransaction(ctx context.Context, name string) error {
 
 // cleanUp deletes the temporary group and topic, even if ctx has ended.
 func (d *drill) cleanUp(ctx context.Context, name string, c *DrillCheck) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), d.opts.RequestTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), d.client.opts.RequestTimeout)
 	defer cancel()
-	topicErr := d.DeleteTopics(ctx, &Plan[DeletedTopic]{Items: []DeletedTopic{{Topic: name}}})
-	_, groupErr := d.kadm.DeleteGroup(ctx, name)
+	topicErr := d.client.DeleteTopics(ctx, &Plan[DeletedTopic]{Items: []DeletedTopic{{Topic: name}}})
+	_, groupErr := d.client.kadm.DeleteGroup(ctx, name)
 	for _, err := range []error{topicErr, toError(groupErr)} {
 		if err != nil && !errors.Is(err, ErrNotFound) {
 			c.warnf("%s was not deleted: %v", name, err)
@@ -271,12 +272,12 @@ func (d *drill) cleanUp(ctx context.Context, name string, c *DrillCheck) {
 
 // checkUsers only warns, because a principal can also log in with a certificate, a token or Kerberos.
 func (d *drill) checkUsers(ctx context.Context, c *DrillCheck) error {
-	bindings, err := readACLs(ctx, d.kgo)
+	bindings, err := readACLs(ctx, d.client.kgo)
 	if errors.Is(err, kerr.SecurityDisabled) {
 		c.Summary = "the cluster has no ACLs"
 		return nil
 	}
-	users, usersErr := d.ListUsers(ctx)
+	users, usersErr := d.client.ListUsers(ctx)
 	if err := cmp.Or(err, usersErr); err != nil {
 		c.warnf("not checked: %v", err)
 		return nil

@@ -19,7 +19,8 @@ const drillOffsets = 10
 // readEachTopic calls read for each mirrored topic. An error fails the check, and the other topics are still read.
 func (d *drill) readEachTopic(ctx context.Context, c *DrillCheck, read func(*fetch.Topic, []fetch.Range) error) {
 	for _, name := range d.topics {
-		topic, err := fetch.Lookup(ctx, d.kgo, name, fetch.Options{Uncommitted: true, FetchSize: 16 << 10, Retries: 10})
+		options := fetch.Options{Uncommitted: true, FetchSize: 16 << 10, Retries: 10}
+		topic, err := fetch.Lookup(ctx, d.client.kgo, name, options)
 		var ranges []fetch.Range
 		if err == nil {
 			ranges, err = topic.Ranges(ctx)
@@ -49,7 +50,7 @@ func (d *drill) checkRecords(ctx context.Context, c *DrillCheck) error {
 
 func (d *drill) checkGroups(ctx context.Context, c *DrillCheck) error {
 	// Read the offsets before the ends of the partitions, because both keep growing.
-	groups, err := d.ListGroupOffsets(ctx)
+	groups, err := d.client.ListGroupOffsets(ctx)
 	checked := map[string]bool{}
 	d.readEachTopic(ctx, c, func(topic *fetch.Topic, ranges []fetch.Range) error {
 		var reads []fetch.Range
@@ -120,7 +121,7 @@ func (d *drill) checkSchemas(ctx context.Context, c *DrillCheck) error {
 
 // readSchemas returns the IDs and the subjects in the topic of the schema registry.
 func (d *drill) readSchemas(ctx context.Context) (ids map[int32]bool, subjects map[string]bool, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, d.opts.RequestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, d.client.opts.RequestTimeout)
 	defer cancel()
 	type schemaKey struct {
 		Type    string `json:"keytype"`
@@ -128,7 +129,7 @@ func (d *drill) readSchemas(ctx context.Context) (ids map[int32]bool, subjects m
 		Version int32  `json:"version"`
 	}
 	versions := map[schemaKey]int32{}
-	err := client.ScanTopic(ctx, d.kgo, kafka.SchemasTopic, func(r *kgo.Record) error {
+	err := client.ScanTopic(ctx, d.client.kgo, kafka.SchemasTopic, func(r *kgo.Record) error {
 		var key schemaKey
 		var value struct{ ID int32 }
 		switch {

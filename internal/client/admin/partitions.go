@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 )
 
@@ -129,7 +130,7 @@ func ReadReassignments(ctx context.Context, from kmsg.Requestor) ([]Reassignment
 			})
 		}
 	}
-	slices.SortFunc(all, func(a, b Reassignment) int {
+	sorts.SortFunc(all, func(a, b Reassignment) int {
 		return comparePartitions(a.Topic, b.Topic, a.Partition, b.Partition)
 	})
 	return all, nil
@@ -171,7 +172,7 @@ func (cl *Client) readMoves(ctx context.Context) ([]Reassignment, error) {
 		return nil, err
 	}
 	all = append(all, cl.readReplicaLogs(ctx).moves()...)
-	slices.SortFunc(all, func(a, b Reassignment) int {
+	sorts.SortFunc(all, func(a, b Reassignment) int {
 		return cmp.Or(comparePartitions(a.Topic, b.Topic, a.Partition, b.Partition),
 			slices.Compare(a.Replicas, b.Replicas))
 	})

@@ -14,6 +14,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka/extension/scrubtag"
 )
@@ -201,7 +202,7 @@ func listDamage(statuses map[int32]scrubtag.Status, selected func(scrubtag.Statu
 			all = append(all, DamagedReplica{Broker: broker, Damage: d})
 		}
 	}
-	slices.SortFunc(all, func(a, b DamagedReplica) int {
+	sorts.SortFunc(all, func(a, b DamagedReplica) int {
 		return cmp.Or(comparePartitions(a.Topic, b.Topic, a.Partition, b.Partition),
 			cmp.Compare(a.Broker, b.Broker), cmp.Compare(a.File, b.File))
 	})

@@ -13,6 +13,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 )
 
@@ -108,7 +109,7 @@ func (cl *Client) describeQuotas(ctx context.Context, entity kadm.ClientQuotaEnt
 			all = append(all, quotaOf(d.Entity, v.Key, v.Value))
 		}
 	}
-	slices.SortFunc(all, func(a, b Quota) int {
+	sorts.SortFunc(all, func(a, b Quota) int {
 		return slices.Compare([]string{a.IP, a.User, a.ClientID, a.Key}, []string{b.IP, b.User, b.ClientID, b.Key})
 	})
 	return all, err

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 )
 
@@ -47,7 +48,7 @@ func (sel Selection) resolve(names []string, noun string) ([]string, failures, e
 			failed = append(failed, notFoundf("no %s matches %q", noun, arg))
 		}
 	}
-	slices.Sort(picked)
+	sorts.Sort(picked)
 	return slices.Compact(picked), failed, nil
 }
 

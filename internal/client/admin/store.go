@@ -13,6 +13,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 )
@@ -134,11 +135,11 @@ func (s *StoreStatus) add(broker int32, b *storetag.BrokerStatus) {
 
 // normalize sorts the results of all brokers, and combines the entries for the same topic or segment.
 func (s *StoreStatus) normalize() {
-	slices.SortFunc(s.Partitions, func(a, b storetag.PartitionStatus) int {
+	sorts.SortFunc(s.Partitions, func(a, b storetag.PartitionStatus) int {
 		return comparePartitions(a.Topic, b.Topic, a.Partition, b.Partition)
 	})
 	s.Topics = storetag.Merge(append(s.Topics, storetag.Summarize(s.Partitions)...))
-	slices.SortStableFunc(s.Damaged, func(a, b storetag.Damage) int { return cmp.Compare(a.Key, b.Key) })
+	sorts.SortStableFunc(s.Damaged, func(a, b storetag.Damage) int { return cmp.Compare(a.Key, b.Key) })
 	s.Damaged = nonNil(slices.CompactFunc(s.Damaged, func(a, b storetag.Damage) bool { return a.Key == b.Key }))
 }
 

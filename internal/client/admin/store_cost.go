@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 )
@@ -235,7 +236,7 @@ func newCostModel(prices Prices, brokers kadm.BrokerDetails, configs map[string]
 			m.rackOf[b.NodeID] = rack
 		}
 	}
-	m.racks = len(slices.Compact(slices.Sorted(maps.Values(m.rackOf))))
+	m.racks = len(slices.Compact(sorts.Sorted(maps.Values(m.rackOf))))
 	return m
 }
 

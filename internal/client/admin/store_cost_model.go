@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
@@ -222,7 +223,7 @@ func (m *costModel) uploadCost(l uploadLoad) float64 {
 func (m *costModel) shareUploads(topics []*topicLoad) (added, alone map[*topicLoad]float64) {
 	added, alone = map[*topicLoad]float64{}, map[*topicLoad]float64{}
 	combined := map[int32]uploadLoad{}
-	for _, t := range slices.SortedStableFunc(slices.Values(topics), compareSwitchOrder) {
+	for _, t := range sorts.SortedStableFunc(slices.Values(topics), compareSwitchOrder) {
 		for id, load := range m.uploadLoads(t) {
 			before := m.uploadCost(combined[id])
 			combined[id] = combined[id].plus(load)

@@ -5,13 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 )
@@ -133,7 +133,7 @@ func mergeTables(brokers []int32, results []storetag.BrokerTables) (all []TableD
 			d.add(brokers[i], &s)
 		}
 	}
-	for _, topic := range slices.Sorted(maps.Keys(byTopic)) {
+	for _, topic := range sorts.SortedKeys(byTopic) {
 		d := byTopic[topic]
 		if n := withoutLeader[topic]; n > 0 {
 			d.Warnings = append(d.Warnings,
@@ -166,12 +166,12 @@ func (d *TableDescription) add(broker int32, s *storetag.TableStatus) {
 
 // normalize sets the state and removes duplicates. If two brokers claim to lead a partition, the newer leader is kept.
 func (d *TableDescription) normalize() {
-	slices.SortFunc(d.Partitions, func(a, b storetag.TablePartition) int {
+	sorts.SortFunc(d.Partitions, func(a, b storetag.TablePartition) int {
 		return cmp.Or(cmp.Compare(a.Partition, b.Partition), cmp.Compare(b.LeaderEpoch, a.LeaderEpoch))
 	})
 	d.Partitions = nonNil(slices.CompactFunc(d.Partitions,
 		func(a, b storetag.TablePartition) bool { return a.Partition == b.Partition }))
-	slices.Sort(d.Warnings)
+	sorts.Sort(d.Warnings)
 	d.Warnings, d.Errors = nonNil(slices.Compact(d.Warnings)), nonNil(d.Errors)
 	switch {
 	case len(d.Errors) > 0:

@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/security/scram"
 )
 
@@ -40,7 +40,7 @@ func (cl *Client) ListTokens(ctx context.Context) (_ []Token, err error) {
 	for _, id := range sortedKeys(all) {
 		rows = append(rows, all[id])
 	}
-	slices.SortStableFunc(rows, func(a, b Token) int { return cmp.Compare(a.IssueTimestampMs, b.IssueTimestampMs) })
+	sorts.SortStableFunc(rows, func(a, b Token) int { return cmp.Compare(a.IssueTimestampMs, b.IssueTimestampMs) })
 	return rows, nil
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -55,7 +56,7 @@ func (cl *Client) ListTopicLayouts(ctx context.Context) (_ []TopicLayout, err er
 			}
 			counts = append(counts, count)
 		}
-		slices.Sort(counts)
+		sorts.Sort(counts)
 		layouts = append(layouts, TopicLayout{d.Topic, len(d.Partitions), slices.Compact(counts)})
 	}
 	return layouts, nil

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 )
 
@@ -142,7 +143,7 @@ func (cl *Client) partitionTransactions(
 			})
 		}
 	}
-	slices.SortFunc(all, func(a, b OpenTransaction) int {
+	sorts.SortFunc(all, func(a, b OpenTransaction) int {
 		return cmp.Or(comparePartitions(a.Topic, b.Topic, a.Partition, b.Partition),
 			cmp.Compare(a.StartOffset, b.StartOffset))
 	})

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka/extension/operations"
 	"moldau.dev/moldau/internal/security/scram"
@@ -46,7 +47,7 @@ func readCredentials(ctx context.Context, from kmsg.Requestor) ([]Credential, er
 			all = append(all, Credential{user.User, scram.Mechanism(info.Mechanism).String(), info.Iterations})
 		}
 	}
-	slices.SortFunc(all, func(a, b Credential) int {
+	sorts.SortFunc(all, func(a, b Credential) int {
 		return cmp.Or(cmp.Compare(a.User, b.User), cmp.Compare(a.Mechanism, b.Mechanism))
 	})
 	return all, kerr.ErrorForCode(resp.ErrorCode)

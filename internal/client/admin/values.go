@@ -3,10 +3,9 @@ package admin
 import (
 	"cmp"
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -62,7 +61,7 @@ func orEmpty(s *string) string {
 	return *s
 }
 
-func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
+func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return sorts.SortedKeys(m) }
 
 // joinIDs formats node or partition IDs as a comma-separated list.
 func joinIDs(nodes []int32) string {

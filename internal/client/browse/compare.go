@@ -8,11 +8,11 @@ import (
 	"hash/maphash"
 	"maps"
 	"math"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -148,7 +148,7 @@ func (c *Comparison) compareSettings(ctx context.Context, sides [2]Side) error {
 			set(config.Key, config.MaybeValue())
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(values)) {
+	for _, name := range sorts.SortedKeys(values) {
 		if both := values[name]; both[0] != both[1] {
 			c.Settings = append(c.Settings, Setting{name, both[0], both[1]})
 		}
@@ -246,6 +246,6 @@ func (c *Comparison) findKeys(ctx context.Context, sides [2]Side) error {
 			return err
 		}
 	}
-	slices.SortFunc(c.Differences, func(a, b Difference) int { return bytes.Compare(a.Key, b.Key) })
+	sorts.SortFunc(c.Differences, func(a, b Difference) int { return bytes.Compare(a.Key, b.Key) })
 	return nil
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"io"
-	"slices"
 	"strings"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/compress"
 	"moldau.dev/moldau/internal/kafka/fetch"
@@ -94,7 +94,7 @@ func (r *Reader) sendFetches(wait time.Duration) {
 func (r *Reader) sendFetch(broker int32, partitions []*partition, wait time.Duration) {
 	// The broker fills a Fetch response in the order of the request. Put the partitions with the oldest timestamps
 	// first, because the merge by timestamp needs their records next.
-	slices.SortStableFunc(partitions, func(a, b *partition) int {
+	sorts.SortStableFunc(partitions, func(a, b *partition) int {
 		return cmp.Compare(a.lastTimestamp, b.lastTimestamp)
 	})
 	request := fetch.Request{Uncommitted: r.query.Uncommitted, MaxWait: wait, MaxBytes: fetchSize}

@@ -3,11 +3,11 @@ package doctor
 import (
 	"context"
 	"fmt"
-	"maps"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // Connector holds the parts of a worker's JSON for a connector that the check needs.
@@ -58,7 +58,7 @@ func checkConnectors(e *examination) {
 		e.omitAll(explain(err, describeCluster))
 	}
 	var failed, alerted, copied groups[string]
-	for _, name := range slices.Sorted(maps.Keys(e.Connectors.Value)) {
+	for _, name := range sorts.SortedKeys(e.Connectors.Value) {
 		for _, failure := range e.Connectors.Value[name].failures(name) {
 			failed.add(name, failure)
 		}
@@ -120,7 +120,7 @@ func (c Connector) failures(name string) (failures []string) {
 // alerts describes the alerts of the connector's tasks.
 func (c Connector) alerts(name string) (alerts []string) {
 	for _, t := range c.Explain.Tasks {
-		for _, key := range slices.Sorted(maps.Keys(t.Report.Alerts)) {
+		for _, key := range sorts.SortedKeys(t.Report.Alerts) {
 			alerts = append(alerts, fmt.Sprintf("%s, task %d: %s", name, t.ID, t.Report.Alerts[key]))
 		}
 	}

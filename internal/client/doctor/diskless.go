@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 )
 
@@ -131,7 +132,7 @@ func checkDisklessRacks(e *examination, topics map[string]bool) {
 		}
 	}
 	// checkRacks reports a cluster in which only some brokers have a rack.
-	switch racks := len(slices.Compact(slices.Sorted(maps.Values(rackOf)))); {
+	switch racks := len(slices.Compact(sorts.Sorted(maps.Values(rackOf)))); {
 	case racks == 0 && len(e.brokers) > 1:
 		e.report(Finding{
 			Severity: Info,

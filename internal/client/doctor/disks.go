@@ -3,7 +3,6 @@ package doctor
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"time"
@@ -11,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client/admin"
 )
 
@@ -159,7 +159,7 @@ func checkForecast(e *examination, dir kadm.DescribedLogDir, window time.Duratio
 	for i := range trends {
 		growth[trends[i].topic] += trends[i].growth(after)
 	}
-	topics := slices.SortedFunc(maps.Keys(growth), func(a, b string) int {
+	topics := sorts.SortedKeysFunc(growth, func(a, b string) int {
 		return cmp.Or(cmp.Compare(growth[b], growth[a]), cmp.Compare(a, b))
 	})
 	f := Finding{

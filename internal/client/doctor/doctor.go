@@ -15,6 +15,7 @@ import (
 	"fmt"
 	"slices"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 )
 
@@ -172,7 +173,7 @@ func Examine(facts *Facts, skip []string) *Report {
 		}
 		report.Checks = append(report.Checks, result)
 	}
-	slices.SortStableFunc(report.Findings, func(a, b Finding) int {
+	sorts.SortStableFunc(report.Findings, func(a, b Finding) int {
 		return cmp.Compare(a.Severity.rank(), b.Severity.rank())
 	})
 	return report

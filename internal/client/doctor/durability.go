@@ -2,10 +2,9 @@ package doctor
 
 import (
 	"fmt"
-	"maps"
-	"slices"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/extension/nodetag"
 )
 
@@ -204,7 +203,7 @@ func checkVoterRacks(e *examination, rackOf map[int32]string) {
 			inRack[rack] = append(inRack[rack], id)
 		}
 	}
-	for _, rack := range slices.Sorted(maps.Keys(inRack)) {
+	for _, rack := range sorts.SortedKeys(inRack) {
 		if len(voters)-len(inRack[rack]) < majority(len(voters)) {
 			e.report(Finding{
 				Severity: e.unlessLocal(Warning),

@@ -3,12 +3,12 @@ package doctor
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/extension/operations"
 )
 
@@ -66,7 +66,7 @@ func comparableBrokers(brokers []node) (sets [][]node) {
 		rack := *cmp.Or(b.Rack, new(""))
 		byRack[rack] = append(byRack[rack], b)
 	}
-	for _, rack := range slices.Sorted(maps.Keys(byRack)) {
+	for _, rack := range sorts.SortedKeys(byRack) {
 		sets = append(sets, byRack[rack])
 	}
 	if slices.ContainsFunc(sets, func(set []node) bool { return len(set) != len(sets[0]) }) {
@@ -125,7 +125,7 @@ func isSkewed(loads []load, minGap int64) bool {
 }
 
 func (c *cluster) skewFinding(measure string, loads []load, format func(int64) string) Finding {
-	slices.SortStableFunc(loads, func(a, b load) int { return cmp.Compare(b.amount, a.amount) })
+	sorts.SortStableFunc(loads, func(a, b load) int { return cmp.Compare(b.amount, a.amount) })
 	most, least := loads[0], loads[len(loads)-1]
 	f := Finding{
 		Severity: c.unlessLocal(Warning),

@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"strings"
 	"time"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/client/skips"
 	"moldau.dev/moldau/internal/kafka"
@@ -63,7 +63,7 @@ func checkSkips(e *examination) {
 }
 
 func (e *examination) connectorSkips() (all []skipper) {
-	for _, name := range slices.Sorted(maps.Keys(e.Connectors.Value)) {
+	for _, name := range sorts.SortedKeys(e.Connectors.Value) {
 		if e.Connectors.Value[name].Explain.Name == "" {
 			e.omit("connector", name, "a Java worker does not report skipped records")
 		}
@@ -170,7 +170,7 @@ func (e *examination) reportSkips(noun string, all []skipper, command func(name 
 
 func skipHint(counts map[string]int64) string {
 	var hint strings.Builder
-	for _, reason := range slices.Sorted(maps.Keys(counts)) {
+	for _, reason := range sorts.SortedKeys(counts) {
 		if advice := skips.Hint(reason); advice != "" && counts[reason] > 0 {
 			hint.WriteString(advice + " ")
 		}
@@ -183,7 +183,7 @@ func (e *examination) reportEarlierAlerts() {
 	for _, period := range skipPeriods {
 		var affected []string
 		var first string
-		for _, name := range slices.Sorted(maps.Keys(e.Connectors.Value)) {
+		for _, name := range sorts.SortedKeys(e.Connectors.Value) {
 			for _, i := range e.Connectors.Value[name].Explain.Incidents {
 				if age := e.Now.Sub(i.Time); i.Count == 0 && age >= period.from && age < period.to {
 					first = cmp.Or(first, name)
@@ -212,7 +212,7 @@ func (e *examination) reportDeletedOffsets() {
 	var first string
 	for _, g := range e.Groups.Value {
 		var topics []string
-		for _, topic := range slices.Sorted(maps.Keys(g.Deleted)) {
+		for _, topic := range sorts.SortedKeys(g.Deleted) {
 			topics = append(topics, human.Count(g.Deleted[topic], "offset")+" of "+topic)
 		}
 		if len(topics) > 0 {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
@@ -126,7 +127,7 @@ func (q *analysis) isUnstable() bool {
 	for i := 1; i < n; i++ {
 		intervals = append(intervals, q.rebalances[i-1].Ago-q.rebalances[i].Ago)
 	}
-	slices.Sort(intervals)
+	sorts.Sort(intervals)
 	// The group is still unstable if the time since the last rebalance is at most twice the second-longest interval
 	// between rebalances. The longest interval is ignored, because the group may have been healthy during it.
 	return q.rebalances[n-1].Ago <= 2*intervals[len(intervals)-2]

@@ -3,7 +3,6 @@ package lag
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -12,6 +11,7 @@ import (
 	"unicode"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
@@ -19,7 +19,7 @@ import (
 const maxEvidence = 4
 
 func (q *analysis) retentionFinding(ps []*Partition) Finding {
-	slices.SortStableFunc(ps, func(a, b *Partition) int {
+	sorts.SortStableFunc(ps, func(a, b *Partition) int {
 		return cmp.Or(cmp.Compare(b.lostOffsets(), a.lostOffsets()),
 			cmp.Compare(a.Retention.Time-a.UnreadAge, b.Retention.Time-b.UnreadAge))
 	})
@@ -280,7 +280,7 @@ func (q *analysis) skewFinding(ps []*Partition) Finding {
 		Hint: "More members do not help, because a partition has only one consumer. " +
 			"Use a more selective key or another partitioner to spread the records.",
 	}
-	for _, key := range slices.Sorted(maps.Keys(p.Keys)) {
+	for _, key := range sorts.SortedKeys(p.Keys) {
 		if n := p.Keys[key]; 2*n > p.Sampled {
 			f.Summary += fmt.Sprintf("; key %.60q alone %.0f %%",
 				key, 100*q.trafficShare(p)*float64(n)/float64(p.Sampled))

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
@@ -136,7 +137,7 @@ type analysis struct {
 func Explain(g *Group, tolerance time.Duration) Explanation {
 	q := newAnalysis(g, tolerance)
 	open := filter(g.Partitions, func(p *Partition) bool { return p.lag() > 0 || p.Problem != "" })
-	slices.SortStableFunc(open, func(a, b *Partition) int { return cmp.Compare(b.lag(), a.lag()) })
+	sorts.SortStableFunc(open, func(a, b *Partition) int { return cmp.Compare(b.lag(), a.lag()) })
 	e := Explanation{Lag: totalLag(open), TimeLagMs: longestWait(open).Milliseconds(), Findings: []Finding{}}
 	report := func(ps []*Partition, describe func([]*Partition) Finding) {
 		if len(ps) > 0 {

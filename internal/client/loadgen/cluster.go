@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"net"
 	"slices"
@@ -16,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -104,7 +104,7 @@ func (c *Cluster) describe(ctx context.Context) error {
 	if len(c.brokers) == 0 {
 		return fmt.Errorf("%v: the cluster metadata lists no brokers", c.info.Bootstrap)
 	}
-	slices.SortFunc(c.brokers, func(a, b broker) int { return int(a.id - b.id) })
+	sorts.SortFunc(c.brokers, func(a, b broker) int { return int(a.id - b.id) })
 	c.info.ClusterID, c.info.Brokers = metadata.Cluster, len(c.brokers)
 	c.pids = c.config.PIDs
 	if c.pids == nil {
@@ -258,7 +258,7 @@ func (c *Cluster) resolveLeaders(ctx context.Context, t *topic) error {
 	t.id = detail.ID
 	t.partitions = len(detail.Partitions)
 	t.leaders = nil
-	for _, id := range slices.Sorted(maps.Keys(led)) {
+	for _, id := range sorts.SortedKeys(led) {
 		t.leaders = append(t.leaders, leader{addr: addrs[id], partitions: led[id]})
 	}
 	return nil

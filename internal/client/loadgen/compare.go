@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"slices"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // Load is a function that runs one benchmark on a cluster and returns its result.
@@ -42,7 +44,7 @@ func NewSpread(values []float64) Spread {
 	if len(values) == 0 {
 		return Spread{}
 	}
-	sorted := slices.Sorted(slices.Values(values))
+	sorted := sorts.Sorted(slices.Values(values))
 	n := len(sorted)
 	return Spread{Median: (sorted[(n-1)/2] + sorted[n/2]) / 2, Min: sorted[0], Max: sorted[n-1], Values: values}
 }

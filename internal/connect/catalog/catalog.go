@@ -6,11 +6,11 @@ package catalog
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/spelling"
 )
 
@@ -89,7 +89,7 @@ func unknownClass(class string, known []string) error {
 		byShortName[strings.TrimSuffix(outer, "Connector")] = name
 	}
 	var suggestion string
-	if nearest, ok := spelling.Nearest(shortName(class), slices.Sorted(maps.Keys(byShortName))); ok {
+	if nearest, ok := spelling.Nearest(shortName(class), sorts.SortedKeys(byShortName)); ok {
 		suggestion = "Did you mean " + byShortName[nearest] + "? "
 	}
 	return fmt.Errorf("this worker does not have the class %q. %s'moldau connectors plugins --all' lists its classes. "+

@@ -3,13 +3,13 @@ package catalog
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"regexp"
 	"slices"
 	"strings"
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/saferegexp"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/spelling"
 )
 
@@ -376,7 +376,7 @@ func (b *builder) warnOfUnknownKeys() {
 	for _, s := range b.Settings {
 		names = append(names, s.Name)
 	}
-	for _, key := range slices.Sorted(maps.Keys(b.values)) {
+	for _, key := range sorts.SortedKeys(b.values) {
 		if connect.Lookup(b.Settings, key) != nil {
 			continue
 		}

@@ -3,7 +3,6 @@ package restapi
 import (
 	"cmp"
 	"context"
-	"maps"
 	"net/http"
 	"slices"
 	"strconv"
@@ -11,6 +10,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/task"
 	"moldau.dev/moldau/internal/connect/worker"
@@ -96,7 +96,7 @@ func (s *server) list(ctx context.Context, c *call) (any, error) {
 		Explain: slices.Contains(expand, "explain"),
 	})
 	if expand == nil {
-		return append([]string{}, slices.Sorted(maps.Keys(all))...), err
+		return append([]string{}, sorts.SortedKeys(all)...), err
 	}
 	return all, err
 }

@@ -171,7 +171,9 @@ func (j *job) connectorTask() connect.Task {
 	}
 }
 
-// NewPrivilegedClient implements connect.Cluster.
+var _ connect.ClientFactory = (*job)(nil)
+
+// NewPrivilegedClient implements connect.ClientFactory.
 func (j *job) NewPrivilegedClient(opts ...kgo.Opt) (*kgo.Client, error) {
 	return j.newClient("admin", opts...)
 }

@@ -17,6 +17,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/connect/catalog"
 	"moldau.dev/moldau/internal/kafka"
@@ -94,7 +95,7 @@ func (s *sink) takeOver(ctx, waiting context.Context, partitions []connect.Topic
 	if err != nil || len(logs) == 0 {
 		return err
 	}
-	partitions = slices.SortedFunc(maps.Keys(logs), func(a, b connect.TopicPartition) int {
+	partitions = sorts.SortedKeysFunc(logs, func(a, b connect.TopicPartition) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
 	known, err := s.assign(ctx, waiting, partitions, logs)
@@ -132,7 +133,7 @@ func topicsOf(partitions []connect.TopicPartition) (topics []string) {
 	for _, partition := range partitions {
 		topics = append(topics, partition.Topic)
 	}
-	slices.Sort(topics)
+	sorts.Sort(topics)
 	return slices.Compact(topics)
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/client/pace"
 	"moldau.dev/moldau/internal/kafka"
@@ -255,7 +256,7 @@ func (r *round) run(ctx context.Context, batch *sourceBatch) error {
 			callback()
 		}
 		var stages [][]connect.Offset
-		for _, rank := range slices.Sorted(maps.Keys(r.latest)) {
+		for _, rank := range sorts.SortedKeys(r.latest) {
 			stages = append(stages, slices.Collect(maps.Values(r.latest[rank])))
 		}
 		return r.offsets.store(ctx, stages, func() error {

@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"time"
@@ -17,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka/fetch"
 )
@@ -150,7 +150,7 @@ func (s *offsetStore) load(ctx context.Context) ([]connect.Offset, error) {
 		}
 	}
 	offsets := []connect.Offset{}
-	for _, key := range slices.Sorted(maps.Keys(found)) {
+	for _, key := range sorts.SortedKeys(found) {
 		if found[key].Offset != nil {
 			offsets = append(offsets, found[key])
 		}
@@ -190,7 +190,7 @@ func (s *offsetStore) scan(ctx context.Context, topic offsetTopic, found map[str
 		return err
 	}
 	byAge := func(a, b string) int { return latest[a].Timestamp.Compare(latest[b].Timestamp) }
-	for _, key := range slices.SortedFunc(maps.Keys(latest), byAge) {
+	for _, key := range sorts.SortedKeysFunc(latest, byAge) {
 		var parts []json.RawMessage
 		if json.Unmarshal([]byte(key), &parts) != nil || len(parts) != 2 || !bytes.Equal(parts[0], name) {
 			continue

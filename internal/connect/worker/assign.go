@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/connect/api"
 )
 
@@ -51,7 +52,7 @@ func assign(tasks []api.TaskID, claims []claim) [][]api.TaskID {
 		}
 	}
 	var withheld int
-	for _, id := range slices.SortedFunc(slices.Values(tasks), compareIDs) {
+	for _, id := range sorts.SortedFunc(slices.Values(tasks), compareIDs) {
 		if unowned[id] && stopping[id] {
 			withheld++
 		} else if unowned[id] {

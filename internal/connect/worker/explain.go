@@ -2,12 +2,12 @@ package worker
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client/skips"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/catalog"
@@ -145,7 +145,7 @@ func (d *diagnosis) failure() {
 }
 
 func (d *diagnosis) warnings(r *task.Report) {
-	for _, name := range slices.Sorted(maps.Keys(r.Alerts)) {
+	for _, name := range sorts.SortedKeys(r.Alerts) {
 		d.problem("", "has raised the alert %s: %s", name, r.Alerts[name])
 	}
 	if r.Skipped > 0 {
@@ -165,7 +165,7 @@ func (d *diagnosis) warnings(r *task.Report) {
 
 // skips adds a finding for each reason for which the task has skipped records.
 func (d *diagnosis) skips(r *task.Report) {
-	for _, reason := range slices.Sorted(maps.Keys(r.Skips)) {
+	for _, reason := range sorts.SortedKeys(r.Skips) {
 		add := d.problem
 		// The finding about errors.tolerance covers the failures that the worker has counted.
 		isCovered := r.Skipped > 0 &&

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/connect/api"
 )
 
@@ -170,7 +170,7 @@ func (h *herder) sendClaim(ctx context.Context) (_ *kmsg.JoinGroupResponse, own 
 	request := kmsg.NewPtrJoinGroupRequest()
 	h.locked(func() {
 		request.MemberID = h.member.id
-		own = claim{Generation: h.member.generation, Owned: slices.SortedFunc(maps.Keys(h.member.assigned), compareIDs)}
+		own = claim{Generation: h.member.generation, Owned: sorts.SortedKeysFunc(h.member.assigned, compareIDs)}
 		for id := range h.tasks {
 			if !h.member.assigned[id] {
 				own.Stopping = append(own.Stopping, id)

@@ -12,6 +12,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client/skips"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/task"
@@ -96,7 +97,7 @@ func (h *herder) incidentsOf(id api.TaskID) incidents {
 func (h *herder) trackIncidents(id api.TaskID, before, after *task.Report) bool {
 	known, now := h.incidentsOf(id), time.Now()
 	all := known.without(func(i api.Incident) bool { return i.IsAlert() && after.ClearedAlerts[i.Name] })
-	for _, reason := range slices.Sorted(maps.Keys(after.Skips)) {
+	for _, reason := range sorts.SortedKeys(after.Skips) {
 		if count := after.Skips[reason] - before.Skips[reason]; count > 0 && !reason.IsExpected() {
 			all = all.with(api.Incident{Task: id.Task, Name: string(reason), Count: count, Time: now})
 		}
@@ -153,7 +154,7 @@ func (h *herder) shownIncidents(id api.TaskID, report *task.Report) incidents {
 func (h *herder) connectorIncidents(e *api.Explanation) (all []api.Incident) {
 	ids := slices.AppendSeq(slices.Collect(maps.Keys(h.statuses.incidents)), maps.Keys(h.unsavedIncidents))
 	ids = slices.DeleteFunc(ids, func(id api.TaskID) bool { return id.Connector != e.Name })
-	slices.SortFunc(ids, compareIDs)
+	sorts.SortFunc(ids, compareIDs)
 	for _, id := range slices.Compact(ids) {
 		all = append(all, h.shownIncidents(id, reportOf(e, id.Task))...)
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/version"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/catalog"
@@ -29,7 +30,7 @@ func (w *Worker) Plugins(connectorsOnly bool) []api.Plugin {
 			plugins = append(plugins, plugin)
 		}
 	}
-	slices.SortStableFunc(plugins, func(a, b api.Plugin) int {
+	sorts.SortStableFunc(plugins, func(a, b api.Plugin) int {
 		return cmp.Or(strings.Compare(a.Type, b.Type), strings.Compare(a.Class, b.Class))
 	})
 	return slices.CompactFunc(plugins, func(a, b api.Plugin) bool { return a.Type == b.Type && a.Class == b.Class })

@@ -3,7 +3,6 @@ package worker
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -12,6 +11,7 @@ import (
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/propfile"
 	"moldau.dev/moldau/internal/base/saferegexp"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/security/masking"
 )
 
@@ -91,7 +91,7 @@ func (ps providers) resolve(values map[string]string) (resolved map[string]strin
 	resolved = make(map[string]string, len(values))
 	var errs []error
 	size := 0
-	for _, key := range slices.Sorted(maps.Keys(values)) {
+	for _, key := range sorts.SortedKeys(values) {
 		var err error
 		resolved[key] = masking.Reference().ReplaceAllStringFunc(values[key], func(text string) string {
 			match := masking.Reference().FindStringSubmatch(text)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/connect/api"
 )
 
@@ -99,7 +100,7 @@ func (w *Worker) Compare(ctx context.Context, name string, config api.Config) (*
 	}
 	result := &api.Comparison{Different: []string{}}
 	config = unmask(w.opts.Catalog, config, c.config)
-	for _, key := range slices.Sorted(maps.Keys(config)) {
+	for _, key := range sorts.SortedKeys(config) {
 		if stored, ok := c.config[key]; !ok || stored != config[key] {
 			result.Different = append(result.Different, key)
 		}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/catalog"
 	"moldau.dev/moldau/internal/security/masking"
@@ -101,7 +102,7 @@ func spellings(secrets []string) (all []string) {
 		decoded, _ := url.PathUnescape(secret) // An error leaves an empty string, which is removed below.
 		all = append(all, secret, quoted[1:len(quoted)-1], decoded, url.QueryEscape(secret))
 	}
-	slices.Sort(all)
+	sorts.Sort(all)
 	return slices.DeleteFunc(slices.Compact(all), func(s string) bool { return len(s) < minSecretLength })
 }
 

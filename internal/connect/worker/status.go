@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/version"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/task"
@@ -153,7 +154,7 @@ func (s *statusState) topicsOf(connector string) []string {
 			topics = append(topics, t.topic)
 		}
 	}
-	slices.Sort(topics)
+	sorts.Sort(topics)
 	return topics
 }
 
@@ -331,7 +332,7 @@ func (h *herder) taskDetails(c *connector) []api.TaskDetail {
 	for index := range c.tasks {
 		indexes = append(indexes, index)
 	}
-	slices.Sort(indexes)
+	sorts.Sort(indexes)
 	details := []api.TaskDetail{}
 	for _, index := range slices.Compact(indexes) {
 		details = append(details, h.taskDetail(c, index))

@@ -27,7 +27,7 @@ func TestClientOfAConnectorHasThePermissionsOfItsCreator(t *testing.T) {
 	source := newListSource()
 	f.start(source)
 	receive(t, source.opened)
-	client, err := source.task.NewClient()
+	client, err := connect.NewClient(source.task.Cluster)
 	check("create the client", err, nil)
 	defer client.Close()
 

@@ -3,12 +3,12 @@ package worker
 import (
 	"context"
 	"fmt"
-	"maps"
 	"net/http"
 	"slices"
 	"strings"
 	"unicode"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/catalog"
 	"moldau.dev/moldau/internal/connect/task"
@@ -87,7 +87,7 @@ func (w *Worker) checkOverrides(v *validation) {
 		return
 	}
 	overrides := withPrefixes(v.spec.Config, "producer.override.", "consumer.override.", "admin.override.")
-	for _, key := range slices.Sorted(maps.Keys(overrides)) {
+	for _, key := range sorts.SortedKeys(overrides) {
 		if _, name, _ := strings.Cut(key, ".override."); !slices.Contains(allowed, name) {
 			v.add(key, "the worker's %s does not allow this override. Remove it", overridePolicyKey)
 		}
@@ -109,7 +109,7 @@ func (v *validation) checkNew(config api.Config) (warnings []string) {
 		v.add("name", "a name must have at most %d bytes and no control characters, and must not be . or ..",
 			maxNameBytes)
 	}
-	for _, key := range slices.Sorted(maps.Keys(config)) {
+	for _, key := range sorts.SortedKeys(config) {
 		if strings.Contains(config[key], api.Mask) {
 			v.add(key, "the value contains %s, but is not the masked form of a stored value. Send the secret itself",
 				api.Mask)

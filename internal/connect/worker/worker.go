@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"net/http"
 	"slices"
 	"sync"
@@ -15,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"moldau.dev/moldau/internal/base/fair"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/version"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/catalog"
@@ -154,7 +154,7 @@ func (w *Worker) LocalTasks() (tasks []LocalTask) {
 	h := w.herder.Load()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, id := range slices.SortedFunc(maps.Keys(h.tasks), compareIDs) {
+	for _, id := range sorts.SortedKeysFunc(h.tasks, compareIDs) {
 		if c := h.configs.connectors[id.Connector]; c != nil {
 			detail := h.taskDetail(c, id.Task)
 			tasks = append(tasks, LocalTask{
@@ -256,7 +256,7 @@ func (w *Worker) newSpec(config api.Config, creator string) (task.Spec, error) {
 		secrets = append(secrets, findSecrets(w.opts.Catalog, values)...)
 	}
 	hidden, visible := splitSecrets(w.opts.Catalog, config, secrets)
-	provided := slices.DeleteFunc(slices.Sorted(maps.Keys(config)), func(key string) bool {
+	provided := slices.DeleteFunc(sorts.SortedKeys(config), func(key string) bool {
 		return config[key] == resolved[key]
 	})
 	return task.Spec{

@@ -1,10 +1,11 @@
 package config
 
 import (
-	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // Entry is one configuration entry of a DescribeConfigs response.
@@ -215,7 +216,7 @@ func DescribeBroker(static *Static, dynDefault, dynBroker map[string]string) []E
 	}
 	// Add the configured keys that the loop above did not describe: internal keys, listener overrides, replication
 	// throttles and plug-in settings.
-	for _, name := range slices.Sorted(maps.Keys(d.broker.raw)) {
+	for _, name := range sorts.SortedKeys(d.broker.raw) {
 		if !described[name] {
 			raw := d.broker.raw[name]
 			out = append(out, d.brokerEntry(name, &raw))
@@ -228,7 +229,7 @@ func DescribeBroker(static *Static, dynDefault, dynBroker map[string]string) []E
 func DescribeBrokerDefaults(static *Static, dynDefault map[string]string) []Entry {
 	d := newDescriber(static, dynDefault, nil)
 	out := make([]Entry, 0, len(d.dynDefault))
-	for _, name := range slices.Sorted(maps.Keys(d.dynDefault)) {
+	for _, name := range sorts.SortedKeys(d.dynDefault) {
 		raw := d.dynDefault[name]
 		e := d.brokerEntry(name, &raw)
 		e.Synonyms = slices.DeleteFunc(e.Synonyms, func(s Synonym) bool { return s.Source != sourceDefaultBroker })

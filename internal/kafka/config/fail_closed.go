@@ -2,10 +2,10 @@ package config
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/spelling"
 )
 
@@ -20,7 +20,7 @@ var protectiveKeys = []string{
 // Differs from Kafka: a node does not start if authorizer.class.name or ssl.client.auth is misspelled or applies to no
 // listener, or if super.users is set without authorizer.class.name. Kafka starts without the protection.
 func (l *loader) checkProtections(b *Broker) {
-	for _, name := range slices.Sorted(maps.Keys(l.explicit)) {
+	for _, name := range sorts.SortedKeys(l.explicit) {
 		if reason := uselessProtectionReason(b, name, l.explicit[name]); reason != "" {
 			l.fail(fmt.Errorf("%s (%s) would protect nothing, so correct or remove it: %s",
 				name, l.origins[name], reason))

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/spelling"
 )
 
@@ -101,7 +102,7 @@ func (l *loader) warnUnknown(name string) {
 // warnUnusedOverrides warns about listener overrides that apply to no listener. Such a mistake can leave a listener
 // less secure than the operator intended.
 func (l *loader) warnUnusedOverrides(b *Broker) {
-	for _, name := range slices.Sorted(maps.Keys(l.explicit)) {
+	for _, name := range sorts.SortedKeys(l.explicit) {
 		if reason := unusedOverrideReason(name, prefixNames(b)); reason != "" {
 			l.warn("%s (%s) has no effect: %s", name, l.origins[name], reason)
 		}

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // A listener is either fixed or dynamic. The fixed listeners are the controller listeners and the advertised listeners
@@ -173,7 +175,7 @@ func checkNewProtections(from, to *Broker, before, next map[string]string) error
 		_, exists := findListener(from.Listeners, l.Name)
 		return !exists && l.SecurityProtocol.TLS()
 	})
-	for _, name := range slices.Sorted(maps.Keys(next)) {
+	for _, name := range sorts.SortedKeys(next) {
 		reason := uselessProtectionReason(to, name, next[name])
 		if reason != "" && (addsTLS || before[name] != next[name]) {
 			return messageError("%s would protect nothing, so correct or remove it: %s", name, reason)

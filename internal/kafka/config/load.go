@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"slices"
 	"strconv"
@@ -12,6 +11,7 @@ import (
 	"sync"
 
 	"moldau.dev/moldau/internal/base/propfile"
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // Sources specifies where Load reads a node's configuration. In increasing order of precedence, the sources are
@@ -271,7 +271,7 @@ func (l *loader) build() *Static {
 // parse returns the value of every key. It uses the default in place of an invalid value.
 func (l *loader) parse() values {
 	v := defaultValues()
-	for _, name := range slices.Sorted(maps.Keys(l.explicit)) {
+	for _, name := range sorts.SortedKeys(l.explicit) {
 		k, ok := staticKey(name)
 		if !ok {
 			l.warnUnknown(name)
@@ -303,7 +303,7 @@ func (l *loader) parse() values {
 			l.fail(rule.err)
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(l.explicit)) {
+	for _, name := range sorts.SortedKeys(l.explicit) {
 		if feature := rejectedFeature(name, l.explicit[name]); feature != nil {
 			l.fail(fmt.Errorf("%s=%s%s requires an unsupported feature: %s. %s",
 				name, l.explicit[name], l.originSuffix(name), feature.reason, feature.hint))

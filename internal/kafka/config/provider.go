@@ -11,6 +11,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/propfile"
 	"moldau.dev/moldau/internal/base/saferegexp"
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // variable matches ${provider:key} and ${provider:path:key} (KIP-297).
@@ -37,7 +38,7 @@ func (l *loader) resolveProviders() {
 		}
 		providers[name] = p
 	}
-	for _, key := range slices.Sorted(maps.Keys(l.explicit)) {
+	for _, key := range sorts.SortedKeys(l.explicit) {
 		if strings.HasPrefix(key, "config.providers") {
 			continue
 		}

@@ -1,12 +1,11 @@
 package config
 
 import (
-	"maps"
 	"math"
-	"slices"
 	"strings"
 	"time"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -137,7 +136,7 @@ func checkDelayTopic(existing map[string]string, own values) error {
 	case kafka.ValidateTopicName(target) != nil || strings.HasPrefix(target, "_"):
 		return messageError("%s must be the name of a topic, and must not begin with an underscore.", DelayTargetKey)
 	}
-	for _, key := range slices.Sorted(maps.Keys(delayTopicValues)) {
+	for _, key := range sorts.SortedKeys(delayTopicValues) {
 		if value, ok := own[key]; ok && format(value) != format(delayTopicValues[key]) {
 			return messageError("A delay topic always has %s=%s. Remove that setting, or set it on the target %s.",
 				key, format(delayTopicValues[key]), target)

@@ -2,7 +2,8 @@ package config
 
 import (
 	"maps"
-	"slices"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // ResolveBroker applies the dynamic configurations to the node's static configuration: first the cluster-wide defaults,
@@ -88,7 +89,7 @@ func clampIntervals(v values, raw map[string]string) {
 func IgnoredDynamic(dynamic map[string]string, perBroker bool) []string {
 	used := applicableEntries(dynamic, perBroker)
 	var ignored []string
-	for _, name := range slices.Sorted(maps.Keys(dynamic)) {
+	for _, name := range sorts.SortedKeys(dynamic) {
 		if _, ok := used[name]; !ok {
 			ignored = append(ignored, name)
 		}

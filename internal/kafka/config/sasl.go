@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/saslconfig"
 )
 
@@ -47,7 +48,7 @@ func ClientSASL(properties map[string]string, javaOptions string) (saslconfig.Se
 
 // setPrefixed parses the entries of raw that start with prefix and stores them in v without the prefix.
 func (v values) setPrefixed(raw map[string]string, prefix string) error {
-	for _, full := range slices.Sorted(maps.Keys(raw)) {
+	for _, full := range sorts.SortedKeys(raw) {
 		name, prefixed := strings.CutPrefix(full, prefix)
 		if k, known := staticKey(name); prefixed && known {
 			value, err := k.Parse(raw[full])

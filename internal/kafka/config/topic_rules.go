@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -60,7 +61,7 @@ func topicRuleKeys(raw map[string]string) (keys []string) {
 			keys = append(keys, key)
 		}
 	}
-	slices.Sort(keys)
+	sorts.Sort(keys)
 	return keys
 }
 
@@ -198,7 +199,7 @@ type ruleValue struct {
 // newRuleValue converts the parsed value of a subject.
 func newRuleValue(subject string, parsed any) ruleValue {
 	if list, ok := parsed.([]string); ok {
-		parsed = slices.Compact(slices.Sorted(slices.Values(list)))
+		parsed = slices.Compact(sorts.Sorted(slices.Values(list)))
 	}
 	number, _ := toFloat(parsed)
 	if number < 0 && isRetention(subject) {

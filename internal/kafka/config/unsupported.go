@@ -1,9 +1,9 @@
 package config
 
 import (
-	"maps"
-	"slices"
 	"strings"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // unsupportedFeature is an Apache Kafka feature that Moldau does not implement, with the keys that have no effect as a
@@ -203,7 +203,7 @@ func IneffectiveNote(name, value, documentation string) (string, bool) {
 // each. It returns "" if there are none. It skips keys that d does not define.
 func (d *Def) Ineffective(set map[string]string) string {
 	names := map[*unsupportedFeature][]string{}
-	for _, name := range slices.Sorted(maps.Keys(set)) {
+	for _, name := range sorts.SortedKeys(set) {
 		k, ok := d.Lookup(name)
 		for _, overridden := range brokerSynonyms(name, true) {
 			// Map a per-listener key, such as listener.name.<listener>.<key>, to its base key.

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/internal/base/saferegexp"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -45,7 +46,7 @@ func (d *Def) parseAll(raw map[string]string) (map[string]any, error) {
 
 // checkNames returns an error if raw contains a configuration key that d does not define.
 func (d *Def) checkNames(raw map[string]string, code *kerr.Error, message string) error {
-	for _, name := range slices.Sorted(maps.Keys(raw)) {
+	for _, name := range sorts.SortedKeys(raw) {
 		if _, ok := d.index[name]; !ok {
 			return kafka.Errorf(code, "%s: %s", message, name)
 		}
@@ -338,7 +339,7 @@ func ValidateBroker(
 		overlay(v, raw, applicableEntries(next, false))
 		overlay(v, raw, applicableEntries(dynBroker, true))
 	}
-	for _, name := range slices.Sorted(maps.Keys(next)) {
+	for _, name := range sorts.SortedKeys(next) {
 		if was, set := before[name]; set && was == next[name] {
 			continue
 		}
@@ -394,7 +395,7 @@ func checkTakesEffect(static *Static, name string, perBroker bool) error {
 // ValidateBrokerDynamic validates each key and value of a dynamic configuration individually, which does not require
 // the node's static configuration. Errors are INVALID_REQUEST with Kafka's message.
 func ValidateBrokerDynamic(perBroker bool, next map[string]string) error {
-	names := slices.Sorted(maps.Keys(next))
+	names := sorts.SortedKeys(next)
 	reject := func(message string, bad func(name string) bool) error {
 		if found := slices.DeleteFunc(slices.Clone(names), func(n string) bool { return !bad(n) }); len(found) > 0 {
 			return invalidRequest("%s: %s", message, javaString(found))

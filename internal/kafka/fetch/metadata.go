@@ -3,10 +3,11 @@ package fetch
 import (
 	"cmp"
 	"context"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // Metadata describes a topic.
@@ -42,7 +43,7 @@ func Describe(ctx context.Context, broker kmsg.Requestor, topics ...string) ([]D
 	}
 	described := make([]Described, len(resp.Topics))
 	for i, t := range resp.Topics {
-		slices.SortFunc(t.Partitions, func(a, b kmsg.MetadataResponseTopicPartition) int {
+		sorts.SortFunc(t.Partitions, func(a, b kmsg.MetadataResponseTopicPartition) int {
 			return cmp.Compare(a.Partition, b.Partition)
 		})
 		described[i] = Described{Metadata{Name: *t.Topic, ID: t.TopicID}, kerr.ErrorForCode(t.ErrorCode)}

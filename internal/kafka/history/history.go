@@ -17,6 +17,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // NoEpoch is the epoch of a position that was stored without one.
@@ -106,7 +108,7 @@ func (h *History) Add(epoch int32, start, end int64) {
 	}
 	spans := slices.DeleteFunc(slices.Clone(h.spans[:h.n]), func(s span) bool { return s.start == s.end })
 	spans = append(spans, span{epoch, start, end})
-	slices.SortFunc(spans, func(a, b span) int { return int(a.epoch) - int(b.epoch) })
+	sorts.SortFunc(spans, func(a, b span) int { return int(a.epoch) - int(b.epoch) })
 	*h = History{}
 	h.n = copy(h.spans[:], spans[max(len(spans)-maxSpans, 0):])
 }

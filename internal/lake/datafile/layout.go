@@ -13,6 +13,8 @@ import (
 
 	"github.com/apache/iceberg-go"
 	"github.com/parquet-go/parquet-go"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // Layout is the Parquet form of an Iceberg schema. It is immutable.
@@ -60,7 +62,7 @@ func (l *Layout) build(c *column) (_ parquet.Node, err error) {
 	case *iceberg.StructType:
 		fields := slices.Clone(t.FieldList)
 		// A parquet.Group orders its fields by name. Readers find them by ID.
-		slices.SortFunc(fields, func(a, b iceberg.NestedField) int { return strings.Compare(a.Name, b.Name) })
+		sorts.SortFunc(fields, func(a, b iceberg.NestedField) int { return strings.Compare(a.Name, b.Name) })
 		group := parquet.Group{}
 		for _, f := range fields {
 			f.Required = false // Another program may have added a required column, for which there are no values.

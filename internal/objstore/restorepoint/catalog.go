@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 	"moldau.dev/moldau/internal/objstore"
 )
@@ -161,7 +162,7 @@ func (c *Catalog) Announce(id string) bool {
 func (c *Catalog) Points() []Point {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return slices.SortedFunc(maps.Values(c.points), func(a, b Point) int { return strings.Compare(b.ID, a.ID) })
+	return sorts.SortedFunc(maps.Values(c.points), func(a, b Point) int { return strings.Compare(b.ID, a.ID) })
 }
 
 // Newest returns the manifest of the newest complete point, or nil if there is none.

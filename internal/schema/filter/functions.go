@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // argumentCost is the cost of each byte of a function's argument.
@@ -85,7 +87,7 @@ var loops = map[string]reducer{
 
 func functionNames() string {
 	names := slices.AppendSeq(slices.Collect(maps.Keys(functions)), maps.Keys(loops))
-	slices.Sort(names)
+	sorts.Sort(names)
 	return strings.Join(names, " ")
 }
 

@@ -10,7 +10,6 @@ import (
 	"os"
 	"strconv"
 	"strings"
-	"sync"
 
 	krbclient "github.com/jcmturner/gokrb5/v8/client"
 	krbconfig "github.com/jcmturner/gokrb5/v8/config"
@@ -21,6 +20,8 @@ import (
 	"github.com/jcmturner/gokrb5/v8/messages"
 	"github.com/jcmturner/gokrb5/v8/types"
 	franz "github.com/twmb/franz-go/pkg/sasl"
+
+	"moldau.dev/moldau/internal/base/locked"
 )
 
 // kerberosClient is the GSSAPI client. It obtains tickets with a keytab if one is configured, and otherwise with the
@@ -29,7 +30,7 @@ type kerberosClient struct {
 	options                           *Options
 	conf                              *krbconfig.Config
 	service, principal, keytab, cache string
-	tickets                           sync.Map // tickets maps a node's host name to its *renewer[ticket].
+	tickets                           locked.Map[string, *renewer[ticket]] // The key is a node's host name.
 }
 
 // ticket is a Kerberos ticket with its session key and client principal.
@@ -83,7 +84,7 @@ func (c *kerberosClient) Authenticate(ctx context.Context, address string) (fran
 			})
 			return l, err
 		}})
-	t, err := tickets.(*renewer[ticket]).get(ctx, nil)
+	t, err := tickets.get(ctx, nil)
 	if err != nil {
 		return nil, nil, fmt.Errorf("get a ticket for %s/%s: %w", c.service, host, err)
 	}

@@ -2,11 +2,11 @@ package sasl
 
 import (
 	"fmt"
-	"maps"
 	"os"
 	"slices"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/saslconfig"
 	"moldau.dev/moldau/internal/security/scram"
 	"moldau.dev/moldau/internal/security/ssl"
@@ -81,7 +81,7 @@ func (o *Options) entry() (map[string]string, error) {
 	if o.module() == "" {
 		return nil, fmt.Errorf("there is no SASL mechanism %q: want %s", o.Mechanism, Mechanisms)
 	}
-	for _, key := range slices.Sorted(maps.Keys(o.Classes)) {
+	for _, key := range sorts.SortedKeys(o.Classes) {
 		if class := o.Classes[key]; class != "" && !strings.HasPrefix(class, kafkaClasses) {
 			return nil, fmt.Errorf("%s=%s: Java classes are not supported. "+
 				"Remove the setting if Apache Kafka's default behavior is sufficient", o.key(key), class)

@@ -4,11 +4,11 @@ import (
 	"bytes"
 	"fmt"
 	"io"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/catalog"
 	"moldau.dev/moldau/internal/connect/task"
@@ -118,7 +118,7 @@ func (e *exposition) writeCounts(tasks []worker.LocalTask) {
 	e.sample(float64(len(tasks)))
 	for _, state := range []string{"total", "running", "paused", "failed", "restarting", "unassigned"} {
 		e.begin(prefix+"connector_"+state+"_task_count", "Tasks of the connector on the worker: "+state+".")
-		for _, name := range slices.Sorted(maps.Keys(counts)) {
+		for _, name := range sorts.SortedKeys(counts) {
 			e.sample(counts[name][state], "connector", name)
 		}
 	}
@@ -149,20 +149,20 @@ func (e *exposition) writeReports(tasks []worker.LocalTask) {
 	}
 	e.begin("moldau_connect_task_skipped_records_total", "Records that the task has skipped, by reason.")
 	for _, t := range tasks {
-		for _, reason := range slices.Sorted(maps.Keys(t.Report.Skips)) {
+		for _, reason := range sorts.SortedKeys(t.Report.Skips) {
 			e.taskSample(t, float64(t.Report.Skips[reason]),
 				"reason", string(reason), "expected", strconv.FormatBool(reason.IsExpected()))
 		}
 	}
 	e.begin("moldau_connect_task_alert", "1 for each alert that the connector has raised.")
 	for _, t := range tasks {
-		for _, name := range slices.Sorted(maps.Keys(t.Report.Alerts)) {
+		for _, name := range sorts.SortedKeys(t.Report.Alerts) {
 			e.taskSample(t, 1, "alert", name)
 		}
 	}
 	e.begin("moldau_connect_task_gauge", "A value that the connector measures. Its name ends with the unit.")
 	for _, t := range tasks {
-		for _, name := range slices.Sorted(maps.Keys(t.Report.Gauges)) {
+		for _, name := range sorts.SortedKeys(t.Report.Gauges) {
 			e.taskSample(t, t.Report.Gauges[name], "name", name)
 		}
 	}

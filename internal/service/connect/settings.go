@@ -3,7 +3,6 @@ package connect
 import (
 	"errors"
 	"log/slog"
-	"maps"
 	"os"
 	"path"
 	"slices"
@@ -12,6 +11,7 @@ import (
 	"github.com/KimMachineGun/automemlimit/memlimit"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/connect/worker"
 )
 
@@ -71,7 +71,7 @@ func parseSettings(properties map[string]string, more []connect.Setting) (*setti
 // warnOfUnusedKeys logs the keys that neither the worker nor more declares.
 func warnOfUnusedKeys(logger *slog.Logger, properties map[string]string, more []connect.Setting) {
 	declared := slices.Concat(worker.Declared(), hostSettings(), more)
-	for _, key := range slices.Sorted(maps.Keys(properties)) {
+	for _, key := range sorts.SortedKeys(properties) {
 		if connect.Lookup(declared, key) != nil {
 			continue
 		}

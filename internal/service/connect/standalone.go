@@ -6,10 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"net/netip"
 	"os"
-	"slices"
 	"strings"
 	"time"
 
@@ -17,6 +15,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/propfile"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client/access"
 	"moldau.dev/moldau/internal/client/properties"
 	"moldau.dev/moldau/internal/connect/catalog"
@@ -197,7 +196,7 @@ func clusterOf(s *settings, security *properties.Security) (service.Cluster, err
 func httpConfigOf(s *settings) (config.HTTP, error) {
 	overrides := []string{"moldau.http.allowed.origins=" + s.String("access.control.allow.origin")}
 	own := s.WithPrefix("moldau.http.")
-	for _, key := range slices.Sorted(maps.Keys(own)) {
+	for _, key := range sorts.SortedKeys(own) {
 		overrides = append(overrides, "moldau.http."+key+"="+own[key])
 	}
 	static, _, err := config.Load(config.Sources{Overrides: overrides})

@@ -1,7 +1,6 @@
 package console
 
 import (
-	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -9,6 +8,7 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/service"
 )
@@ -40,7 +40,7 @@ func (op *Operation) checkParams(query url.Values) error {
 		return service.Errorf(http.StatusBadRequest, "The console takes up to %d arguments: send fewer at once",
 			maxArgs)
 	}
-	for _, name := range slices.Sorted(maps.Keys(query)) {
+	for _, name := range sorts.SortedKeys(query) {
 		for _, value := range query[name] {
 			listed := slices.Contains(op.params, name) || slices.Contains(op.params, name+"="+value)
 			if name != "arg" && (!listed || strings.Contains(name, "=")) {

@@ -4,9 +4,9 @@ import (
 	"context"
 	"math"
 	"net/http"
-	"slices"
 	"time"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/service"
 )
@@ -26,7 +26,7 @@ func readTrafficHistory(ctx context.Context, cl *admin.Client, health *admin.Clu
 		return nil
 	}
 	h := &trafficHistory{Incomplete: append(append([]int32{}, recorded.Incomplete...), health.Fenced...)}
-	slices.Sort(h.Incomplete)
+	sorts.Sort(h.Incomplete)
 	for _, p := range recorded.Points {
 		h.Points = append(h.Points, [4]float64{
 			float64(p.Time.UnixMilli()), math.Round(10*p.RecordsIn) / 10, math.Round(p.BytesIn), math.Round(p.BytesOut),

@@ -2,13 +2,13 @@ package console
 
 import (
 	"cmp"
-	"maps"
 	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/service"
 )
 
@@ -137,7 +137,7 @@ func pageOf[R named](all []R, query url.Values, by sortOrders[R], keep func(R) b
 	if order == nil || err != nil || number < 1 {
 		return page[R]{}, service.Errorf(http.StatusBadRequest,
 			"The page number must be at least 1, and sort must be one of %s",
-			strings.Join(slices.Sorted(maps.Keys(by)), ", "))
+			strings.Join(sorts.SortedKeys(by), ", "))
 	}
 	rows := filterAndSort(all, order, func(r R) bool {
 		return keep(r) && strings.Contains(strings.ToLower(r.name()), wanted)
@@ -148,6 +148,6 @@ func pageOf[R named](all []R, query url.Values, by sortOrders[R], keep func(R) b
 
 func filterAndSort[R any](all []R, order func(R) float64, keep func(R) bool) []R {
 	rows := slices.DeleteFunc(append([]R{}, all...), func(r R) bool { return !keep(r) })
-	slices.SortStableFunc(rows, func(a, b R) int { return cmp.Compare(order(b), order(a)) })
+	sorts.SortStableFunc(rows, func(a, b R) int { return cmp.Compare(order(b), order(a)) })
 	return rows
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/schema"
 	"moldau.dev/moldau/internal/service/registry/catalog"
 )
@@ -84,7 +85,7 @@ func (c *call) schemaByID() (any, error) {
 // project, and duplicates are removed.
 func listUses[T comparable](c *call, f catalog.Filter, project func(*catalog.Version) T) (any, error) {
 	uses, err := c.readableVersionsWithID(0)
-	slices.SortFunc(uses, func(a, b *catalog.Version) int {
+	sorts.SortFunc(uses, func(a, b *catalog.Version) int {
 		return cmp.Or(cmp.Compare(a.Subject.Context(), b.Subject.Context()), cmp.Compare(a.Subject, b.Subject),
 			cmp.Compare(a.Version, b.Version))
 	})
@@ -153,7 +154,7 @@ func (c *call) listSchemas() (any, error) {
 		aliases = c.Aliases(c.prefix())
 	}
 	subjects := slices.AppendSeq(c.Subjects(c.prefix(), catalog.All), maps.Keys(aliases))
-	slices.Sort(subjects)
+	sorts.Sort(subjects)
 	for _, subject := range c.filterReadable(slices.Compact(subjects)) {
 		matching, _ := c.Versions(subject, c.filter()) // A subject without matching versions is skipped.
 		if c.flag("latestOnly") {

@@ -2,13 +2,13 @@ package registry
 
 import (
 	"encoding/json"
-	"maps"
 	"net/http"
 	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/service"
 	"moldau.dev/moldau/internal/service/registry/catalog"
 )
@@ -120,7 +120,7 @@ func (c *call) contextsOfID(text string) (any, error) {
 			uses[context] = v
 		}
 	}
-	contexts := slices.Sorted(maps.Keys(uses))
+	contexts := sorts.SortedKeys(uses)
 	for _, context := range contexts {
 		if err := c.authorizeUse(uses[context]); err != nil {
 			return nil, err

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/service/registry/catalog"
 )
 
@@ -78,7 +79,7 @@ func (c *call) referencedBy() (any, error) {
 			ids = append(ids, from.ID)
 		}
 	}
-	slices.Sort(ids)
+	sorts.Sort(ids)
 	return page(c, slices.Compact(ids)), nil
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/base/saferegexp"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client/browse"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/schema/filter"
@@ -282,7 +283,7 @@ func (k *consumer) subscription(*call) (any, error) {
 	if k.member != nil {
 		topics = append(topics, k.member.GetConsumeTopics()...)
 	}
-	slices.Sort(topics)
+	sorts.Sort(topics)
 	return object{"topics": topics}, nil
 }
 
@@ -299,7 +300,7 @@ func (c *call) readPartitions() ([]kafka.TopicPartition, error) {
 }
 
 func sortedPartitions(p positions) []kafka.TopicPartition {
-	return slices.SortedFunc(maps.Keys(p), func(a, b kafka.TopicPartition) int {
+	return sorts.SortedKeysFunc(p, func(a, b kafka.TopicPartition) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
 }

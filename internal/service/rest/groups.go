@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/service"
@@ -49,7 +50,7 @@ func (c *call) findGroups(name string) (groups []*client.Group, err error) {
 		}
 	}
 	listed, err := client.ListGroups(c.ctx, c.id.Client())
-	for _, id := range slices.Sorted(maps.Keys(listed)) {
+	for _, id := range sorts.SortedKeys(listed) {
 		if name == "" || id == name {
 			groups = append(groups, listed[id])
 		}
@@ -113,7 +114,7 @@ func (c *call) assignments() (found []object, err error) {
 	if len(members) != 1 {
 		return nil, cmp.Or(err, c.notFound())
 	}
-	for _, topic := range slices.Sorted(maps.Keys(members[0].Assigned)) {
+	for _, topic := range sorts.SortedKeys(members[0].Assigned) {
 		for _, p := range members[0].Assigned[topic] {
 			if c.selects("topic", topic) && c.selects("partition", p) {
 				found = append(found, c.groupResource("KafkaConsumerAssignment",
@@ -165,7 +166,7 @@ func (c *call) selectedLags() (found []partitionLag, err error) {
 			found, err = append(found, l), cmp.Or(err, end.Err)
 		}
 	}
-	slices.SortStableFunc(found, func(a, b partitionLag) int { return cmp.Compare(b.Lag, a.Lag) })
+	sorts.SortStableFunc(found, func(a, b partitionLag) int { return cmp.Compare(b.Lag, a.Lag) })
 	return found, err
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client/browse"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/acl"
@@ -32,14 +33,14 @@ func (c *call) metadata(req kmsg.MetadataRequest) (*kmsg.MetadataResponse, error
 		return nil, err
 	}
 	sorted := *resp // Sort a copy, because the Kafka client retains parts of the response.
-	sorted.Brokers = slices.SortedFunc(slices.Values(resp.Brokers), func(a, b kmsg.MetadataResponseBroker) int {
+	sorted.Brokers = sorts.SortedFunc(slices.Values(resp.Brokers), func(a, b kmsg.MetadataResponseBroker) int {
 		return cmp.Compare(a.NodeID, b.NodeID)
 	})
-	sorted.Topics = slices.SortedFunc(slices.Values(resp.Topics), func(a, b topicMetadata) int {
+	sorted.Topics = sorts.SortedFunc(slices.Values(resp.Topics), func(a, b topicMetadata) int {
 		return cmp.Compare(*a.Topic, *b.Topic)
 	})
 	for i, t := range sorted.Topics {
-		sorted.Topics[i].Partitions = slices.SortedFunc(slices.Values(t.Partitions), func(a, b partitionMetadata) int {
+		sorted.Topics[i].Partitions = sorts.SortedFunc(slices.Values(t.Partitions), func(a, b partitionMetadata) int {
 			return cmp.Compare(a.Partition, b.Partition)
 		})
 	}

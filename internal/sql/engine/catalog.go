@@ -17,7 +17,7 @@ import (
 // userCatalog implements planner.Catalog. It hides the sources whose topics the user may not describe, so the planner
 // cannot name them in an error or a suggestion.
 type userCatalog struct {
-	*call
+	call  *call
 	state *definitions.State
 }
 
@@ -31,7 +31,7 @@ func (c *call) planner(state *definitions.State) *planner.Planner {
 
 // Source implements planner.Catalog.
 func (c userCatalog) Source(name string) *catalog.Source {
-	if source := c.state.Sources[name]; source != nil && c.maySeeSource(source) {
+	if source := c.state.Sources[name]; source != nil && c.call.maySeeSource(source) {
 		return source.Source
 	}
 	return nil
@@ -39,7 +39,7 @@ func (c userCatalog) Source(name string) *catalog.Source {
 
 // SourceNames implements planner.Catalog.
 func (c userCatalog) SourceNames() (names []string) {
-	for _, source := range c.visibleSources(c.state) {
+	for _, source := range c.call.visibleSources(c.state) {
 		names = append(names, source.Name)
 	}
 	return names
@@ -55,14 +55,14 @@ func (c userCatalog) Type(name string) (*types.Type, bool) {
 
 // Topic implements planner.Catalog.
 func (c userCatalog) Topic(ctx context.Context, name string) (planner.Topic, bool, error) {
-	if err := c.require(ctx, kmsg.ACLOperationDescribe, name); err != nil {
+	if err := c.call.require(ctx, kmsg.ACLOperationDescribe, name); err != nil {
 		return planner.Topic{}, false, err
 	}
 	if c.state.IsDeleting(name) {
 		return planner.Topic{}, false, types.ErrConflict.Errorf("topic %s is being deleted", name).
 			WithHint("try again in a moment")
 	}
-	info, exists, err := c.engine.cluster.describeTopic(ctx, name)
+	info, exists, err := c.call.engine.cluster.describeTopic(ctx, name)
 	return planner.Topic{Name: name, Partitions: info.partitions, Replicas: info.replicas}, exists, err
 }
 

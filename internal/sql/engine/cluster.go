@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/backoff"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka/extension/usertag"
 	"moldau.dev/moldau/internal/kafka/fetch"
@@ -111,7 +112,7 @@ func (c *cluster) listTopics(ctx context.Context) (topics []api.Topic, _ error) 
 		}
 		topics = append(topics, topic)
 	}
-	slices.SortFunc(topics, func(a, b api.Topic) int { return cmp.Compare(a.Name, b.Name) })
+	sorts.SortFunc(topics, func(a, b api.Topic) int { return cmp.Compare(a.Name, b.Name) })
 	return topics, nil
 }
 
@@ -282,7 +283,7 @@ func (c *cluster) position(ctx context.Context, v *definitions.Version) (definit
 	}
 	position, saved := definitions.Position{}, v.ResetPosition()
 	names := slices.AppendSeq(slices.Collect(maps.Keys(saved)), maps.Keys(committed))
-	slices.Sort(names)
+	sorts.Sort(names)
 	for _, name := range slices.Compact(names) {
 		topic, exists, err := c.describeTopic(ctx, name)
 		if err != nil {

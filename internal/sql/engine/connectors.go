@@ -5,12 +5,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
 	"net/url"
 	"slices"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/schema/registryclient"
 	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/syntax"
@@ -94,7 +94,7 @@ func (c *call) listConnectors(keep func(name string, described connector) bool) 
 	if err := cmp.Or(json.Unmarshal(response, &raw), json.Unmarshal(response, &decoded)); err != nil {
 		return nil, fmt.Errorf("read the response of Kafka Connect: %w", err)
 	}
-	for _, name := range slices.Sorted(maps.Keys(decoded)) {
+	for _, name := range sorts.SortedKeys(decoded) {
 		if !keep(name, decoded[name]) {
 			delete(raw, name)
 		}

@@ -83,10 +83,10 @@ func (p *proposal) checkHiddenTopic(s *catalog.Source) error {
 // if its owner may not know about the topic, or if the topic is created later.
 func (c userCatalog) checkResolved(s *catalog.Source) error {
 	owner := c.state.Sources[s.Name].Owner
-	if owner == c.user.Principal || isNamedAfterTopic(s) {
+	if owner == c.call.user.Principal || isNamedAfterTopic(s) {
 		return nil
 	}
-	topic, err := c.findHiddenTopic(s, c.engine.accessOf(api.User{Principal: owner}))
+	topic, err := c.call.findHiddenTopic(s, c.call.engine.accessOf(api.User{Principal: owner}))
 	if topic == "" {
 		return err
 	}

@@ -3,11 +3,11 @@ package engine
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"slices"
 	"time"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/catalog"
 	"moldau.dev/moldau/internal/sql/planner"
@@ -98,7 +98,7 @@ func (q *pushQuery) run() error {
 		ID: q.header.QueryID, Kind: api.Push, Statement: q.text, Owner: q.user.Principal, Sources: q.sources,
 		State: api.Running, Nodes: map[string]api.QueryState{q.config.Host.Address(): api.Running},
 	}
-	inputs := slices.Sorted(maps.Keys(q.granted.masks))
+	inputs := sorts.SortedKeys(q.granted.masks)
 	description.SourceTopics = inputs
 	if err := q.slot.becomePush(&runningPush{description: description, inputs: inputs, cancel: q.cancel}); err != nil {
 		return err

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/format"
 	"moldau.dev/moldau/internal/sql/syntax"
@@ -53,7 +54,7 @@ type settings struct {
 func parseSettings(server, session map[string]string) (settings, error) {
 	s, defaults := settings{values: map[string]string{}}, defaultProperties()
 	for _, properties := range []map[string]string{server, session} {
-		for _, name := range slices.Sorted(maps.Keys(properties)) {
+		for _, name := range sorts.SortedKeys(properties) {
 			if _, ok := defaults[api.CanonicalName(name)]; ok {
 				s.values[api.CanonicalName(name)] = properties[name]
 			}
@@ -132,7 +133,7 @@ func checkSessionSize(s api.Session) error {
 // Differs from ksqlDB: SET accepts any property, and warns if the property has no effect. Scripts that tune Kafka
 // Streams, for example with cache.max.bytes.buffering, therefore still run. ksqlDB rejects an unknown property.
 func (c *call) checkProperty(s *syntax.Set) error {
-	known := slices.Sorted(maps.Keys(defaultProperties()))
+	known := sorts.SortedKeys(defaultProperties())
 	if !slices.Contains(known, api.CanonicalName(s.Name)) {
 		return c.warn(errorText(types.ErrInvalid.Errorf("Property '%s' has no effect", s.Name).
 			WithHint("SHOW PROPERTIES lists those that have one").Suggest(s.Name, known)))
@@ -147,7 +148,7 @@ func (c *call) showProperties() *api.Result {
 	for name := range c.request.Properties {
 		overridden[api.CanonicalName(name)] = true
 	}
-	for _, name := range slices.Sorted(maps.Keys(defaults)) {
+	for _, name := range sorts.SortedKeys(defaults) {
 		value, scope := cmp.Or(c.settings.values[name], defaults[name]), "SERVER"
 		if overridden[name] {
 			scope = "SESSION"

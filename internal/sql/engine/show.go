@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/sql/api"
@@ -67,7 +68,7 @@ func (c *call) show(s *syntax.Show) (*api.Result, error) {
 
 func (c *call) showVariables() *api.Result {
 	result := newTable("Variable", "Value")
-	for _, name := range slices.Sorted(maps.Keys(c.request.Variables)) {
+	for _, name := range sorts.SortedKeys(c.request.Variables) {
 		addRow(result, name, c.request.Variables[name])
 	}
 	return result

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/catalog"
 	"moldau.dev/moldau/internal/sql/engine/definitions"
@@ -62,7 +63,7 @@ func addDefinition(
 	if len(settings) > 0 {
 		properties, _ = json.Marshal(settings) // A map of strings is always valid.
 	}
-	slices.Sort(topics)
+	sorts.Sort(topics)
 	// The stored text has had its variables substituted. The escapes keep that from happening a second time.
 	addRow(r, kind, name, status, strings.Join(slices.Compact(topics), ","), string(properties),
 		strings.ReplaceAll(text, "${", "$${"))

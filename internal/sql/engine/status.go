@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/engine/definitions"
 	"moldau.dev/moldau/internal/sql/engine/scan"
@@ -63,7 +63,7 @@ func (c *call) describeQueries(queries []*definitions.Query) (described []api.Qu
 }
 
 func describeSkipped(counts map[string]int64) (skipped []api.Skipped) {
-	for _, code := range slices.Sorted(maps.Keys(counts)) {
+	for _, code := range sorts.SortedKeys(counts) {
 		isExpected := task.ReasonOf(code).IsExpected()
 		skipped = append(skipped, api.Skipped{Reason: code, Count: counts[code], IsExpected: isExpected})
 	}

@@ -1,10 +1,9 @@
 package expr
 
 import (
-	"maps"
-	"slices"
 	"sync"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/sql/function"
 	"moldau.dev/moldau/internal/sql/syntax"
 	"moldau.dev/moldau/internal/sql/types"
@@ -78,7 +77,7 @@ func (named typeResolver) resolve(t *syntax.Type) (*types.Type, error) {
 	}
 	return nil, syntax.Errorf(t, "type %s does not exist", t.Name).
 		WithHint("use a type such as STRING, BIGINT, DOUBLE or ARRAY<STRING>, or one that SHOW TYPES lists").
-		Suggest(t.Name, append(slices.Sorted(maps.Keys(simpleTypes())), "DECIMAL"))
+		Suggest(t.Name, append(sorts.SortedKeys(simpleTypes()), "DECIMAL"))
 }
 
 func structType(fields []types.Field) (*types.Type, error) {

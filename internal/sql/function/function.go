@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // Kind says how many rows a function consumes and produces.
@@ -107,7 +109,7 @@ var registry = sync.OnceValue(func() *index {
 	x.add(Scalar, "URL", urlFunctions())
 	x.add(Aggregate, "AGGREGATE", basicAggregates(), statisticalAggregates(), collectingAggregates())
 	x.add(Table, "TABLE", tableFunctions())
-	slices.SortFunc(x.sorted, func(a, b *Function) int { return strings.Compare(a.Name, b.Name) })
+	sorts.SortFunc(x.sorted, func(a, b *Function) int { return strings.Compare(a.Name, b.Name) })
 	return x
 })
 

@@ -2,13 +2,13 @@ package function
 
 import (
 	"math"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
 
 	"github.com/shopspring/decimal"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/sql/pgtext"
 	"moldau.dev/moldau/internal/sql/types"
 )
@@ -35,7 +35,7 @@ var postgresRegistry = sync.OnceValue(func() *index {
 		postgresRegexps(), postgresTime(), postgresOrdering())
 	x.add(Aggregate, "", postgresAggregates())
 	x.add(Table, "", postgresSeries())
-	slices.SortFunc(x.sorted, func(a, b *Function) int { return strings.Compare(a.Name, b.Name) })
+	sorts.SortFunc(x.sorted, func(a, b *Function) int { return strings.Compare(a.Name, b.Name) })
 	return x
 })
 

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/sql/batch"
 	"moldau.dev/moldau/internal/sql/catalog"
 	"moldau.dev/moldau/internal/sql/syntax"
@@ -98,7 +99,7 @@ func (c *Catalog) load() error {
 		c.add(&t.class)
 	}
 	byName := func(a, b *catalog.Source) int { return cmp.Compare(a.Name, b.Name) }
-	sources = slices.SortedFunc(slices.Values(sources), byName)
+	sources = sorts.SortedFunc(slices.Values(sources), byName)
 	for _, source := range sources {
 		next := newClass(source, c.unusedOID(source.Name))
 		if _, isTaken := slices.BinarySearchFunc(sources, &catalog.Source{Name: next.name}, byName); isTaken {

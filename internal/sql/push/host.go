@@ -14,7 +14,7 @@ import (
 // host implements task.Host for a push query.
 type host struct {
 	Config
-	stores map[*task.Store]*memstore.Store
+	stores map[*task.Store]memstore.Store
 	// warned holds the operators that have failed and the reasons for dropping a row that the user has been told about.
 	warned map[string]bool
 	// err ends the query after the current record.
@@ -22,7 +22,7 @@ type host struct {
 }
 
 func newHost(config Config) *host {
-	return &host{Config: config, stores: map[*task.Store]*memstore.Store{}, warned: map[string]bool{}}
+	return &host{Config: config, stores: map[*task.Store]memstore.Store{}, warned: map[string]bool{}}
 }
 
 // Store implements task.Host.

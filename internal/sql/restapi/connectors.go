@@ -3,9 +3,8 @@ package restapi
 import (
 	"encoding/json"
 	"fmt"
-	"maps"
-	"slices"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/sql/api"
 )
 
@@ -49,7 +48,7 @@ func connectorEntity(r *api.Result) object {
 		return object{"@type": "connector_plugins_list", "connectorsPlugins": plugins}
 	}
 	all := decode[map[string]connector](r.Connect)
-	names := slices.Sorted(maps.Keys(all))
+	names := sorts.SortedKeys(all)
 	if r.Command.Verb == "DESCRIBE" {
 		c := all[names[0]]
 		return object{

@@ -4,11 +4,10 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"net/http"
-	"slices"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/syntax"
 )
@@ -147,7 +146,7 @@ func listEntity(request api.Request, r *api.Result) object {
 		}
 		return object{"@type": "type_list", "types": named}
 	}
-	variables := convert(slices.Sorted(maps.Keys(request.Variables)), func(name string) object {
+	variables := convert(sorts.SortedKeys(request.Variables), func(name string) object {
 		return object{"name": name, "value": request.Variables[name]}
 	})
 	return object{"@type": "variables", "variables": variables}

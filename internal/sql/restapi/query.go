@@ -140,6 +140,6 @@ func (s *server) serveCloseQuery(_ *response, r *http.Request) error {
 	if !ok {
 		return errorf(codeBadRequest, "You have no push query with the ID %.100q on this node.", body.QueryID)
 	}
-	cancel.(context.CancelCauseFunc)(errQueryClosed)
+	cancel(errQueryClosed)
 	return nil
 }

@@ -10,10 +10,10 @@ import (
 	"context"
 	"io"
 	"net/http"
-	"sync"
 
 	lru "github.com/hashicorp/golang-lru/v2"
 
+	"moldau.dev/moldau/internal/base/locked"
 	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/restapi/wire"
 )
@@ -59,8 +59,8 @@ type server struct {
 	Options
 	// commands holds the status of the latest changes that this process has executed.
 	commands *lru.Cache[ownedID, object]
-	// pushQueries maps the ownedID of each running push query to its context.CancelCauseFunc.
-	pushQueries sync.Map
+	// pushQueries has the function that cancels each running push query.
+	pushQueries locked.Map[ownedID, context.CancelCauseFunc]
 }
 
 // ownedID is the ID of a query or a command, with the only principal that may use it.

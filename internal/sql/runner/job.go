@@ -39,7 +39,7 @@ type job struct {
 
 	mu sync.Mutex
 	// instance is nil while the job is connecting or waiting for a restart.
-	instance  *instance.Instance
+	instance  runningInstance
 	startedAt time.Time
 	// failure is the error that stopped the previous instance.
 	failure  error
@@ -79,7 +79,7 @@ func (j *job) runInstance(ctx context.Context) error {
 		}
 		return nil
 	}
-	in, err := j.runner.process.Start(ctx, j.definition.Topology, config)
+	in, err := j.runner.process.start(ctx, j.definition.Topology, config)
 	if err != nil {
 		return err
 	}
@@ -109,7 +109,7 @@ func (j *job) instanceConfig() instance.Config {
 }
 
 // current returns the running instance and the last failure. Both may be nil.
-func (j *job) current() (*instance.Instance, error) {
+func (j *job) current() (runningInstance, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.instance, j.failure

@@ -101,7 +101,7 @@ const (
 // Runner runs the jobs of one node. It is safe for concurrent use.
 type Runner struct {
 	config  Config
-	process *instance.Process
+	process streamsProcess
 
 	mu sync.Mutex
 	// jobs includes a job that is stopping, so that no two instances of one ID run at the same time.
@@ -124,7 +124,7 @@ func Open(config Config) (*Runner, error) {
 		return nil, withHint(err)
 	}
 	config.Self = cmp.Or(config.Self, process.ID())
-	return &Runner{config: config, process: process, jobs: map[string]*job{}}, nil
+	return &Runner{config: config, process: openProcess{process}, jobs: map[string]*job{}}, nil
 }
 
 // Start runs a job in the background until Stop, Delete or Close. It does not block. It fails only if the ID is in use

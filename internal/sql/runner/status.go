@@ -3,11 +3,11 @@ package runner
 import (
 	"cmp"
 	"context"
-	"maps"
 	"slices"
 	"sync"
 	"time"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/streams/instance"
 	"moldau.dev/moldau/internal/streams/task"
 )
@@ -107,7 +107,7 @@ func (r *Runner) nodes() []string {
 			}
 		}
 	}
-	return slices.Sorted(maps.Keys(names))
+	return sorts.SortedKeys(names)
 }
 
 // add adds the status of a node to a total. The worst state wins.

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/catalog"
 	"moldau.dev/moldau/internal/sql/planner"
@@ -133,7 +133,7 @@ func difference(from, to []*kgo.Record) (changes []*kgo.Record) {
 	for _, r := range to {
 		wanted[string(r.Key)] = r
 	}
-	for _, key := range slices.Sorted(maps.Keys(wanted)) {
+	for _, key := range sorts.SortedKeys(wanted) {
 		if r := wanted[key]; !bytes.Equal(r.Value, current[key]) || (r.Value == nil) != (current[key] == nil) {
 			changes = append(changes, r)
 		}

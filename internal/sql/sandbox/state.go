@@ -2,11 +2,10 @@ package sandbox
 
 import (
 	"context"
-	"maps"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/sql/catalog"
 	"moldau.dev/moldau/internal/sql/planner"
 	"moldau.dev/moldau/internal/sql/types"
@@ -40,7 +39,7 @@ func newState() *state {
 
 func (s *state) Source(name string) *catalog.Source { return s.sources[name] }
 
-func (s *state) SourceNames() []string { return slices.Sorted(maps.Keys(s.sources)) }
+func (s *state) SourceNames() []string { return sorts.SortedKeys(s.sources) }
 
 func (s *state) Type(name string) (*types.Type, bool) { return s.types[name], s.types[name] != nil }
 

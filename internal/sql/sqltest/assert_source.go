@@ -2,11 +2,11 @@ package sqltest
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/sql/catalog"
 	"moldau.dev/moldau/internal/sql/syntax"
 )
@@ -66,7 +66,7 @@ func assertProperty(s *catalog.Source, p syntax.Property) error {
 	switch got, ok := properties[name]; {
 	case !ok:
 		return syntax.Errorf(p, "the property %s cannot be asserted", name).
-			WithHint("use one of %s", strings.Join(slices.Sorted(maps.Keys(properties)), ", "))
+			WithHint("use one of %s", strings.Join(sorts.SortedKeys(properties), ", "))
 	case got != want:
 		return mismatch(fmt.Sprintf("%s of %s differs", name, s.Name), want, got)
 	}

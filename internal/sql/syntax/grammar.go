@@ -16,6 +16,7 @@ import (
 	"github.com/alecthomas/participle/v2/lexer"
 
 	"moldau.dev/moldau/internal/base/invariant"
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // The grammar is in the field tags of the types whose names end in Rule. The method build of a rule converts the
@@ -40,7 +41,7 @@ var keywords = sync.OnceValue(func() []string {
 	for _, quoted := range regexp.MustCompile(`"[A-Z]+"`).FindAllString(grammar().String(), -1) {
 		words = append(words, unquote(quoted))
 	}
-	slices.Sort(words)
+	sorts.Sort(words)
 	return slices.Compact(words)
 })
 

@@ -3,8 +3,9 @@ package syntax
 import (
 	"maps"
 	"math"
-	"slices"
 	"strings"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // Piece is the text of one statement of a script.
@@ -131,7 +132,7 @@ type variableValues map[string]string
 
 func newVariableValues(variables map[string]string) variableValues {
 	values := variableValues{}
-	for _, name := range slices.Sorted(maps.Keys(variables)) {
+	for _, name := range sorts.SortedKeys(variables) {
 		values[strings.ToUpper(name)] = variables[name]
 	}
 	maps.Copy(values, variables)

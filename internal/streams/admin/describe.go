@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	cluster "moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/streams/plan"
@@ -310,7 +310,7 @@ func instancesOf(g *client.Group) []Instance {
 		}
 	}
 	instances := []Instance{}
-	for _, id := range slices.Sorted(maps.Keys(processes)) {
+	for _, id := range sorts.SortedKeys(processes) {
 		members := processes[id]
 		instances = append(instances, Instance{
 			ProcessID: id, ClientID: members[0].ClientID, Host: strings.TrimPrefix(members[0].Host, "/"),
@@ -332,8 +332,8 @@ func taskIDs(members []client.Member, role func(*client.Tasks) client.Assignment
 		}
 	}
 	ids := []string{}
-	for _, subtopology := range slices.Sorted(maps.Keys(merged)) {
-		for _, partition := range slices.Sorted(slices.Values(merged[subtopology])) {
+	for _, subtopology := range sorts.SortedKeys(merged) {
+		for _, partition := range sorts.Sorted(slices.Values(merged[subtopology])) {
 			ids = append(ids, taskID(subtopology, partition))
 		}
 	}

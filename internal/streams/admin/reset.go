@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	cluster "moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/streams/plan"
@@ -111,7 +112,7 @@ func (c *Client) planTopics(ctx context.Context, r *Reset, a *application, topic
 		return err
 	}
 	var names []string
-	for _, topic := range slices.Compact(slices.Sorted(slices.Values(candidates))) {
+	for _, topic := range slices.Compact(sorts.Sorted(slices.Values(candidates))) {
 		switch {
 		case !topics[topic]:
 		case !isInternalName(a.name, topic):

@@ -98,7 +98,7 @@ func (h *host) Misplaced(error, *kgo.Record) {}
 
 // memoryStore implements task.Bytes. If it has a layout, it appends every change to its changelog.
 type memoryStore struct {
-	*memstore.Store
+	memstore.Store
 	layout    task.Layout
 	changelog []task.Change
 }

@@ -33,9 +33,9 @@ func (tp topicPartition) String() string { return tp.topic + "-" + strconv.Itoa(
 
 // cluster is a client without transactions, with the requests that the runtime sends by hand.
 type cluster struct {
-	*kgo.Client
-	admin *kadm.Client
-	group string
+	client *kgo.Client
+	admin  *kadm.Client
+	group  string
 }
 
 func newCluster(application string, options []kgo.Opt) (*cluster, error) {
@@ -52,12 +52,12 @@ func newCluster(application string, options []kgo.Opt) (*cluster, error) {
 	if err != nil {
 		return nil, fatal(fmt.Errorf("the client options are invalid: %w", err))
 	}
-	return &cluster{Client: cl, admin: kadm.NewClient(cl), group: application}, nil
+	return &cluster{client: cl, admin: kadm.NewClient(cl), group: application}, nil
 }
 
 // forGroup returns a cluster for another group that uses the same client. It must not be closed.
 func (c *cluster) forGroup(group string) *cluster {
-	return &cluster{Client: c.Client, admin: c.admin, group: group}
+	return &cluster{client: c.client, admin: c.admin, group: group}
 }
 
 // id returns the ID of the cluster.
@@ -73,7 +73,7 @@ func (c *cluster) id(ctx context.Context) (string, error) {
 func (c *cluster) metadata(ctx context.Context, topics []string) (map[string]fetch.Metadata, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	described, err := fetch.Describe(ctx, c, topics...)
+	described, err := fetch.Describe(ctx, c.client, topics...)
 	if err != nil {
 		return nil, fmt.Errorf("fetch metadata: %w", err)
 	}
@@ -123,7 +123,7 @@ func (c *cluster) listOffsets(
 			req.Topics = append(req.Topics, t)
 		}
 		go func() {
-			resp, err := c.Broker(int(broker)).Request(ctx, req)
+			resp, err := c.client.Broker(int(broker)).Request(ctx, req)
 			shards <- kgo.ResponseShard{Resp: resp, Err: err}
 		}()
 	}
@@ -193,7 +193,7 @@ func (c *cluster) fetchOffsets(
 	}
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.RequireStable, req.Groups = bool(stable), []kmsg.OffsetFetchRequestGroup{group}
-	resp, err := req.RequestWith(ctx, c)
+	resp, err := req.RequestWith(ctx, c.client)
 	if err != nil {
 		return nil, fmt.Errorf("fetch the committed offsets: %w", err)
 	}
@@ -225,7 +225,7 @@ func (c *cluster) findCoordinator(ctx context.Context) (*kgo.Broker, error) {
 	if found.Err != nil {
 		return nil, fmt.Errorf("find the coordinator of group %s: %w", c.group, client.ExplainError(found.Err, ""))
 	}
-	return c.Broker(int(found.NodeID)), nil
+	return c.client.Broker(int(found.NodeID)), nil
 }
 
 // tombstoneRetention returns the delete.retention.ms of a topic, or Kafka's default if it cannot be read.

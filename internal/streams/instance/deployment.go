@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -17,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/version"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/streams/freshness"
@@ -68,7 +68,7 @@ func prepareDeployment(ctx context.Context, in *Instance) (*deployment, error) {
 		if clusterID, err = in.cluster.id(ctx); err != nil {
 			return nil, err
 		}
-		running, err = planstore.Read(ctx, in.cluster.Client, in.application())
+		running, err = planstore.Read(ctx, in.cluster.client, in.application())
 	}
 	if errors.Is(err, plan.ErrInvalid) {
 		return nil, fatal(err)
@@ -125,7 +125,7 @@ func isSameJSON(a, b any) bool {
 func heartbeatVersion(ctx context.Context, c *cluster) (int16, error) {
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.ClientSoftwareName, req.ClientSoftwareVersion = "moldau-streams", version.Number
-	resp, err := req.RequestWith(ctx, c)
+	resp, err := req.RequestWith(ctx, c.client)
 	if err != nil {
 		return 0, err
 	}
@@ -200,7 +200,7 @@ func (d *deployment) checkUpgrade(ctx context.Context, running *plan.Plan) error
 		return err
 	}
 	changes := plan.Compare(running, d.plan)
-	for _, topic := range slices.Sorted(maps.Keys(remaining)) {
+	for _, topic := range sorts.SortedKeys(remaining) {
 		text := fmt.Sprintf("Changelog %s remains from an earlier version, so its store would start with outdated "+
 			"entries. Delete the topic to start with an empty store.", topic)
 		changes = append(changes, plan.Change{Text: text, Impact: plan.LosesState})
@@ -270,7 +270,7 @@ func (d *deployment) join(ctx context.Context, m *member) error {
 		return err
 	}
 	in := d.instance
-	if err := planstore.Write(ctx, in.cluster.Client, d.plan, in.config.ReplicationFactor); err != nil {
+	if err := planstore.Write(ctx, in.cluster.client, d.plan, in.config.ReplicationFactor); err != nil {
 		return err
 	}
 	d.isNewPlan, d.hasStoredPlan = false, true
@@ -349,7 +349,7 @@ func (d *deployment) awaitOtherProtocol(rejection error) error {
 // joinClearedGroup replaces the topology on Apache Kafka, which accepts a new one only for a new group.
 func (d *deployment) joinClearedGroup(ctx context.Context, m *member, rejection error) error {
 	m.leave(ctx) // The process that crashed before this one may still be a member.
-	err := planstore.ClearTopology(ctx, m.cluster.Client, m.cluster.group)
+	err := planstore.ClearTopology(ctx, m.cluster.client, m.cluster.group)
 	switch {
 	case err == nil:
 		return m.join(ctx, d.topology)

@@ -39,7 +39,7 @@ func (l logs) lostBefore(ctx context.Context, tp topicPartition, p fetch.Positio
 	// an earlier epoch in their place.
 	ctx, cancel := context.WithTimeout(ctx, 2*requestTimeout)
 	defer cancel()
-	topic := fetch.NewTopic(l.cluster.Client, l.topics[tp.topic],
+	topic := fetch.NewTopic(l.cluster.client, l.topics[tp.topic],
 		fetch.Options{Uncommitted: true, KeepMarkers: true, FetchSize: 1})
 	topic.OnDeleted = func(fetch.Range) {}
 	replaced := errors.New("an earlier epoch has the offset")

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka/compress"
 	"moldau.dev/moldau/internal/kafka/fetch"
@@ -154,7 +155,7 @@ func (f *fetcher) loadTopics(ctx context.Context, topics ...string) error {
 		topics = append(topics, topic)
 	}
 	f.refreshAt = time.Now().Add(retryDelay)
-	found, err := f.cluster.metadata(ctx, slices.Compact(slices.Sorted(slices.Values(topics))))
+	found, err := f.cluster.metadata(ctx, slices.Compact(sorts.Sorted(slices.Values(topics))))
 	if isFatal(err) {
 		return err
 	} else if err != nil {
@@ -251,7 +252,7 @@ func (f *fetcher) start(ctx context.Context, broker int32, cursors []*cursor, wa
 	f.requests.Go(func() {
 		defer cancel()
 		result := fetchResult{broker: broker, cursors: cursors}
-		if fetched, err := request.Send(requestCtx, f.cluster.Broker(int(broker)), requested...); err == nil {
+		if fetched, err := request.Send(requestCtx, f.cluster.client.Broker(int(broker)), requested...); err == nil {
 			if throttle := fetched[0].Throttle; throttle > 0 {
 				result.throttledUntil = time.Now().Add(throttle)
 			}

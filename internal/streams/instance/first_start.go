@@ -44,7 +44,7 @@ func (d *deployment) checkGroupExists(ctx context.Context, c *cluster) error {
 	}
 	if d.hasStoredPlan {
 		// Another instance may have had a task since this one read the plan.
-		if stored, err := planstore.Read(ctx, c.Client, c.group); err != nil || stored != nil && stored.AwaitsInput {
+		if stored, err := planstore.Read(ctx, c.client, c.group); err != nil || stored != nil && stored.AwaitsInput {
 			return err
 		}
 	}
@@ -79,10 +79,10 @@ func (d *deployment) noteFirstTask(ctx context.Context, c *cluster) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	// The stored plan may belong to a later version.
-	stored, err := planstore.Read(ctx, c.Client, c.group)
+	stored, err := planstore.Read(ctx, c.client, c.group)
 	if err == nil && stored != nil && stored.AwaitsInput {
 		stored.AwaitsInput = false
-		err = planstore.Write(ctx, in.cluster.Client, stored, in.config.ReplicationFactor)
+		err = planstore.Write(ctx, in.cluster.client, stored, in.config.ReplicationFactor)
 	}
 	if err == nil {
 		d.plan = new(*d.plan)

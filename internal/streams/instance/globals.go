@@ -73,7 +73,7 @@ func (g *globals) follow(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	defer c.Close()
+	defer c.client.Close()
 	f := newFetcher(c, g.instance.scheduler)
 	defer f.close()
 	ctx, cancel := context.WithCancel(ctx)

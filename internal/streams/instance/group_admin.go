@@ -63,7 +63,7 @@ func (c *cluster) configureGroup(ctx context.Context, value *string, keys ...str
 	}
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Resources = append(req.Resources, resource)
-	resp, err := req.RequestWith(ctx, c)
+	resp, err := req.RequestWith(ctx, c.client)
 	if err == nil && len(resp.Resources) > 0 {
 		err = client.ExplainCode(resp.Resources[0].ErrorCode, resp.Resources[0].ErrorMessage)
 	}

@@ -92,7 +92,7 @@ func (l logs) epochEnd(ctx context.Context, tp topicPartition, epoch int32) (fou
 			{Partition: tp.partition, CurrentLeaderEpoch: leader.Epoch, LeaderEpoch: epoch},
 		},
 	}}
-	resp, err := req.RequestWith(ctx, l.cluster.Broker(int(leader.Broker)))
+	resp, err := req.RequestWith(ctx, l.cluster.client.Broker(int(leader.Broker)))
 	if err == nil && len(resp.Topics) == 1 && len(resp.Topics[0].Partitions) == 1 {
 		p := resp.Topics[0].Partitions[0]
 		err = client.ExplainCode(p.ErrorCode, nil)

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"moldau.dev/moldau/internal/base/backoff"
+	"moldau.dev/moldau/internal/base/locked"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/streams/plan"
@@ -110,7 +111,7 @@ type Instance struct {
 	// deployed is the plan of the current deployment, for the threads that do not hold its lock.
 	deployed atomic.Pointer[plan.Plan]
 	// compacted has the IDs of the topics that ownedTask.stopExpiry has handled.
-	compacted sync.Map
+	compacted locked.Map[[16]byte, bool]
 
 	// stopping is closed when the instance begins to stop, and done when it has stopped.
 	stopping  <-chan struct{}

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -19,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka/extension"
 	"moldau.dev/moldau/internal/streams/description"
@@ -74,7 +74,7 @@ type assignment map[taskID]role
 // list returns the tasks of one role in the form of the protocol. The result is not nil.
 func (a assignment) list(r role) []kmsg.TaskIDs {
 	list := []kmsg.TaskIDs{}
-	for _, id := range slices.SortedFunc(maps.Keys(a), compareTaskIDs) {
+	for _, id := range sorts.SortedKeysFunc(a, compareTaskIDs) {
 		if a[id] != r {
 			continue
 		}

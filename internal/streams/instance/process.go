@@ -73,7 +73,7 @@ func OpenProcess(config ProcessConfig) (_ *Process, err error) {
 		return nil, errors.Join(err, p.db.Close())
 	}
 	p.background.Go(p.maintainState)
-	p.background.Go(func() { p.watcher.Run(p.connected, p.cluster.Client) })
+	p.background.Go(func() { p.watcher.Run(p.connected, p.cluster.client) })
 	return p, nil
 }
 
@@ -116,6 +116,6 @@ func (p *Process) RemoveState(matches func(application string) bool) error {
 func (p *Process) Close() error {
 	p.disconnect()
 	p.background.Wait()
-	p.cluster.Close()
+	p.cluster.client.Close()
 	return p.db.Close()
 }

@@ -120,7 +120,7 @@ func (p *producer) init(ctx context.Context) error {
 			req := kmsg.NewPtrInitProducerIDRequest()
 			req.TransactionalID = &txn.transactionalID
 			req.TransactionTimeoutMillis = int32(p.config.TransactionTimeout.Milliseconds())
-			resp, err := req.RequestWith(ctx, p.cluster)
+			resp, err := req.RequestWith(ctx, p.cluster.client)
 			if err != nil {
 				return err
 			}
@@ -245,7 +245,7 @@ func (p *producer) commitWithoutRecords(ctx context.Context, offsets map[topicPa
 		req := kmsg.NewPtrEndTxnRequest()
 		req.TransactionalID, req.ProducerID, req.ProducerEpoch = txn.transactionalID, txn.producerID, txn.producerEpoch
 		req.Commit = true
-		resp, err := req.RequestWith(ctx, p.cluster)
+		resp, err := req.RequestWith(ctx, p.cluster.client)
 		if err != nil {
 			return err
 		}
@@ -274,7 +274,7 @@ func (p *producer) addOffsets(ctx context.Context, txn transaction, offsets map[
 	}
 	return retryTransient(ctx, func() error {
 		req.Generation = p.member.epoch.Load()
-		resp, err := req.RequestWith(ctx, p.cluster)
+		resp, err := req.RequestWith(ctx, p.cluster.client)
 		if err != nil {
 			return err
 		}
@@ -303,7 +303,7 @@ func (p *producer) commitOffsets(ctx context.Context, offsets map[topicPartition
 	}
 	return retryTransient(ctx, func() error {
 		req.Generation = p.member.epoch.Load()
-		resp, err := req.RequestWith(ctx, p.cluster)
+		resp, err := req.RequestWith(ctx, p.cluster.client)
 		if err != nil {
 			return err
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/fetch"
 	"moldau.dev/moldau/internal/streams/plan"
 	"moldau.dev/moldau/internal/streams/task"
@@ -66,7 +67,7 @@ type probeResult struct {
 }
 
 func newProgressProbe(topology *task.Topology, c *cluster, upstream Upstream, logger *slog.Logger) *progressProbe {
-	upstream.Directory = cmp.Or(upstream.Directory, NewDirectory(c.Client, nil, logger))
+	upstream.Directory = cmp.Or(upstream.Directory, NewDirectory(c.client, nil, logger))
 	p := &progressProbe{
 		cluster: c, upstream: upstream, own: topology.Flows(), isUsed: topology.UsesProgress(),
 		wanted: make(chan struct{}, 1), updated: make(chan struct{}, 1), tried: make(chan struct{}),
@@ -198,11 +199,11 @@ func (p *progressProbe) probe(ctx context.Context) (s task.Snapshot, err error) 
 	for _, flow := range s.Flows {
 		names, inputs[flow.Application] = append(names, flow.Input), append(inputs[flow.Application], flow.Input)
 	}
-	topics, err := p.cluster.metadata(ctx, slices.Compact(slices.Sorted(slices.Values(names))))
+	topics, err := p.cluster.metadata(ctx, slices.Compact(sorts.Sorted(slices.Values(names))))
 	if err != nil {
 		return s, err
 	}
-	for _, application := range slices.Sorted(maps.Keys(inputs)) {
+	for _, application := range sorts.SortedKeys(inputs) {
 		ofApplication := map[string]fetch.Metadata{}
 		for _, name := range inputs[application] {
 			ofApplication[name] = topics[name]

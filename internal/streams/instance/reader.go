@@ -126,5 +126,5 @@ func (r *Reader) Close() {
 	r.cancel()
 	r.probing.Wait()
 	r.fetcher.close()
-	r.fetcher.cluster.Close()
+	r.fetcher.cluster.client.Close()
 }

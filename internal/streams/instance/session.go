@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/streams/state"
 	"moldau.dev/moldau/internal/streams/task"
 )
@@ -77,7 +78,7 @@ func runSession(stop context.Context, t *thread) (err error) {
 	if s.cluster, err = newCluster(t.application(), t.clientOptions); err != nil {
 		return err
 	}
-	defer s.cluster.Close()
+	defer s.cluster.client.Close()
 	s.member, s.fetcher = newMember(t, s.cluster), newFetcher(s.cluster, t.scheduler)
 	s.producer = newProducer(t, s.cluster, s.member)
 	t.scheduler.addSession(1)
@@ -292,7 +293,7 @@ func (s *session) reassign(assigned assignment) error {
 		return revoked
 	})
 	kept := s.owned()
-	for _, id := range slices.SortedFunc(maps.Keys(assigned), compareTaskIDs) {
+	for _, id := range sorts.SortedKeysFunc(assigned, compareTaskIDs) {
 		if kept[id] == 0 {
 			s.tasks = append(s.tasks, newOwnedTask(s, id, assigned[id]))
 		}

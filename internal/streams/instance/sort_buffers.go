@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/streams/plan"
 )
@@ -76,7 +77,7 @@ func (s *session) warnAboutWaitingRecords() {
 		}
 	}
 	if len(partitions) > 0 && !s.config.Managed {
-		slices.Sort(partitions)
+		sorts.Sort(partitions)
 		s.logger.Warn("Records remain in a sort buffer, although their offsets are committed",
 			"partitions", strings.Join(partitions, ","),
 			"hint", "the next instance processes them, unless it is a Java application or a version without that store")

@@ -284,7 +284,7 @@ func (s *session) createIfAllowed(topic string) {
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, requestTimeout)
 	defer cancel()
-	_, _ = client.DescribeTopic(ctx, s.cluster.Client, topic, true) // The producer reports a missing topic.
+	_, _ = client.DescribeTopic(ctx, s.cluster.client, topic, true) // The producer reports a missing topic.
 }
 
 // Misplaced implements task.Host.

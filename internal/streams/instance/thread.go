@@ -73,7 +73,7 @@ func (t *thread) leaveAfterFailure(ctx context.Context) {
 		return
 	}
 	if c, err := newCluster(t.application(), t.clientOptions); err == nil {
-		defer c.Close()
+		defer c.client.Close()
 		newMember(t, c).leave(ctx)
 	}
 }

@@ -52,7 +52,7 @@ func (memoryDB) Flush() error                 { return nil }
 func (memoryDB) RemoveUnused(time.Time) error { return nil }
 func (memoryDB) Close() error                 { return nil }
 
-type memoryStore struct{ *memstore.Store }
+type memoryStore struct{ memstore.Store }
 
 func (*memoryStore) Commit() error { return nil }
 func (*memoryStore) Err() error    { return nil }

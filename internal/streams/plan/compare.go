@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // Impact says what a change does to the state of an application. A higher value is more severe.
@@ -57,7 +59,7 @@ func Compare(running, next *Plan) []Change {
 		c.add(Safe, "The operators have changed.")
 	}
 	changes := append(c.changes, c.kept...)
-	slices.SortStableFunc(changes, func(a, b Change) int { return cmp.Compare(b.Impact, a.Impact) })
+	sorts.SortStableFunc(changes, func(a, b Change) int { return cmp.Compare(b.Impact, a.Impact) })
 	return changes
 }
 
@@ -103,7 +105,7 @@ func inventoryOf(p *Plan) inventory {
 				inv.sources[t.Name] = &t
 			}
 		}
-		slices.Sort(input.topics)
+		sorts.Sort(input.topics)
 		for _, t := range sub.Topics(Sink) {
 			if !t.Repartition {
 				inv.sinks[t.Name] = &t
@@ -120,7 +122,7 @@ func inventoryOf(p *Plan) inventory {
 func eachName[T any](before, after map[string]*T, compare func(name string, old, now *T)) {
 	all := maps.Clone(before)
 	maps.Copy(all, after)
-	for _, name := range slices.Sorted(maps.Keys(all)) {
+	for _, name := range sorts.SortedKeys(all) {
 		compare(name, before[name], after[name])
 	}
 }

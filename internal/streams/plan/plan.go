@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // Plan describes what an application reads, computes, stores and writes.
@@ -42,7 +44,7 @@ func (p *Plan) After(previous *Plan) *Plan {
 	next := *p
 	if previous != nil {
 		own, all := p.InternalTopics(), slices.Concat(previous.Retired, previous.InternalTopics())
-		slices.Sort(all)
+		sorts.Sort(all)
 		next.Retired = slices.DeleteFunc(slices.Compact(all), func(t string) bool { return slices.Contains(own, t) })
 	}
 	return &next

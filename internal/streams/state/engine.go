@@ -51,18 +51,27 @@ type writeBatch interface {
 	Close() error
 }
 
-type pebbleEngine struct{ *pebble.DB }
+type pebbleEngine struct{ db *pebble.DB }
 
-func (e pebbleEngine) newBatch() writeBatch { return e.NewBatch() }
-func (e pebbleEngine) newSnapshot() view    { return pebbleView{e.NewSnapshot()} }
-func (e pebbleEngine) diskUsage() uint64    { return e.Metrics().DiskSpaceUsage() }
+func (e pebbleEngine) Get(key []byte) ([]byte, io.Closer, error) { return e.db.Get(key) }
+func (e pebbleEngine) Flush() error                              { return e.db.Flush() }
+func (e pebbleEngine) AsyncFlush() (<-chan struct{}, error)      { return e.db.AsyncFlush() }
+func (e pebbleEngine) Close() error                              { return e.db.Close() }
+
+func (e pebbleEngine) Set(key, value []byte, options *pebble.WriteOptions) error {
+	return e.db.Set(key, value, options)
+}
+
+func (e pebbleEngine) newBatch() writeBatch { return e.db.NewBatch() }
+func (e pebbleEngine) newSnapshot() view    { return pebbleView{e.db.NewSnapshot()} }
+func (e pebbleEngine) diskUsage() uint64    { return e.db.Metrics().DiskSpaceUsage() }
 
 func (e pebbleEngine) newLookup() (iterator, error) {
-	return e.NewIter(&pebble.IterOptions{UseL6Filters: true})
+	return e.db.NewIter(&pebble.IterOptions{UseL6Filters: true})
 }
 
 func (e pebbleEngine) newIterator(start, end []byte) (iterator, error) {
-	return pebbleView{e.DB}.newIterator(start, end)
+	return pebbleView{e.db}.newIterator(start, end)
 }
 
 type pebbleView struct{ pebble.Reader }

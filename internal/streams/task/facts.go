@@ -3,8 +3,8 @@ package task
 import (
 	"encoding/binary"
 	"hash/fnv"
-	"maps"
-	"slices"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // A fact is a named number that describes an input or its task at one commit. Unlike a counter, it may decrease. Other
@@ -128,7 +128,7 @@ func (in *Input) describe() map[string]int64 {
 //	0                | last byte | value varint    if the rest of the name is that of the previous fact
 func encodeFacts(facts map[string]int64) []byte {
 	section, previous := []byte{factsTag}, ""
-	for _, name := range slices.Sorted(maps.Keys(facts)) {
+	for _, name := range sorts.SortedKeys(facts) {
 		if last := len(name) - 1; len(name) == len(previous) && name[:last] == previous[:last] {
 			section = append(section, 0, name[last])
 		} else {

@@ -4,6 +4,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // Flow says that the records of one topic cause an application to write records to another topic. The flows of all
@@ -146,7 +148,7 @@ func (o Offset) Flows(application, topic string) []Flow {
 		extractsTime: facts[extractsTimeFact] != 0, changesTime: facts[changesTimeFact] != 0,
 	}
 	orders := map[nameHash]flowOrder{}
-	for _, name := range slices.Sorted(maps.Keys(facts)) {
+	for _, name := range sorts.SortedKeys(facts) {
 		if order := slices.Index(outputFacts[:], name[:1]); order >= 0 {
 			orders[nameHash(name[1:])] = flowOrder(order)
 		} else if table, ok := strings.CutPrefix(name, tableFact); ok {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/extension/resettag"
 )
 
@@ -72,7 +73,7 @@ func (m metadata) encode(next int64) Offset {
 	}
 	data := appendInt64(append(make([]byte, 0, 256), metadataVersion), m.time)
 	data = binary.BigEndian.AppendUint32(data, uint32(len(m.counters)))
-	for _, name := range slices.Sorted(maps.Keys(m.counters)) {
+	for _, name := range sorts.SortedKeys(m.counters) {
 		data = appendEntry(data, []byte(name), m.counters[name])
 	}
 	for _, section := range m.sections {

@@ -13,7 +13,7 @@ func TestScanHoldsOnlyAFewPagesOfALargeStore(t *testing.T) {
 	const partitions, rows, rowSize = 64, 8000, 4 << 10
 	builder := task.NewBuilder("app")
 	store := builder.GlobalTable("rows", "rows", plain)
-	stores, numbers := map[int32]*memstore.Store{}, []int32{}
+	stores, numbers := map[int32]memstore.Store{}, []int32{}
 	for partition := range int32(partitions) {
 		stores[partition], numbers = memstore.New(), append(numbers, partition)
 	}

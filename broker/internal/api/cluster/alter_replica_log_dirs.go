@@ -2,12 +2,11 @@ package cluster
 
 import (
 	"context"
-	"maps"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/scrubtag"
 	"moldau.dev/moldau/internal/kafka/protocol"
@@ -31,7 +30,7 @@ func (h *Handlers) AlterReplicaLogDirs(
 	if start, ok := scrubtag.Get[scrubtag.Start](&req.UnknownTags); ok {
 		scrubtag.Put(&resp.UnknownTags, h.Scrubber.Start(start.Topics))
 	}
-	for _, tp := range slices.SortedFunc(maps.Keys(dirs), kafka.TopicPartition.Compare) {
+	for _, tp := range sorts.SortedKeysFunc(dirs, kafka.TopicPartition.Compare) {
 		if n := len(resp.Topics); n == 0 || resp.Topics[n-1].Topic != tp.Topic {
 			t := kmsg.NewAlterReplicaLogDirsResponseTopic()
 			t.Topic = tp.Topic

@@ -2,12 +2,12 @@ package cluster
 
 import (
 	"context"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/acl"
 )
@@ -25,7 +25,7 @@ func (h *Handlers) DescribeACLs(
 	}
 	resp := req.ResponseKind().(*kmsg.DescribeACLsResponse)
 	selected := h.EnforcedACLImage().Bindings(filter)
-	slices.SortFunc(selected, acl.Binding.Compare)
+	sorts.SortFunc(selected, acl.Binding.Compare)
 	for i, b := range selected {
 		if i == 0 || b.Pattern != selected[i-1].Pattern {
 			resp.Resources = append(resp.Resources, kmsg.DescribeACLsResponseResource{

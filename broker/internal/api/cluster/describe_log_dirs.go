@@ -10,6 +10,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/cleanertag"
 	"moldau.dev/moldau/internal/kafka/extension/scrubtag"
@@ -110,7 +111,7 @@ func requestedLogs(req *kmsg.DescribeLogDirsRequest) map[kafka.TopicPartition]bo
 func topicsOf(
 	logs []*storage.Log, current map[kafka.TopicPartition]*storage.Log,
 ) []kmsg.DescribeLogDirsResponseDirTopic {
-	slices.SortFunc(logs, func(a, b *storage.Log) int {
+	sorts.SortFunc(logs, func(a, b *storage.Log) int {
 		return cmp.Or(cmp.Compare(a.TopicPartition().Topic, b.TopicPartition().Topic),
 			cmp.Compare(a.TopicPartition().Partition, b.TopicPartition().Partition))
 	})

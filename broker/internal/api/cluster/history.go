@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/extension/historytag"
 )
 
@@ -63,7 +64,7 @@ func (h *Handlers) listWriters(rc *request.Context, topics []string) *historytag
 			topics = append(topics, t.Name)
 		}
 	}
-	slices.Sort(topics)
+	sorts.Sort(topics)
 	result, n := &historytag.Writers{Topics: map[string][]historytag.Writer{}}, 0
 	for _, topic := range slices.Compact(topics) {
 		writers := h.Writers(topic)

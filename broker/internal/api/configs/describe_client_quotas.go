@@ -2,7 +2,6 @@ package configs
 
 import (
 	"context"
-	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -10,6 +9,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -33,7 +33,7 @@ func (h *Handlers) DescribeClientQuotas(
 			entry.Entity = append(entry.Entity,
 				kmsg.DescribeClientQuotasResponseEntryEntity{Type: part.Type, Name: part.Name})
 		}
-		for _, key := range slices.Sorted(maps.Keys(q.Values)) {
+		for _, key := range sorts.SortedKeys(q.Values) {
 			entry.Values = append(entry.Values,
 				kmsg.DescribeClientQuotasResponseEntryValue{Key: key, Value: q.Values[key]})
 		}

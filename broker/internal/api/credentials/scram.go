@@ -3,13 +3,12 @@ package credentials
 import (
 	"cmp"
 	"context"
-	"maps"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/protocol"
 	"moldau.dev/moldau/internal/security/scram"
@@ -31,7 +30,7 @@ func (h *Handlers) DescribeUserScramCredentials(
 	}
 	resp := req.ResponseKind().(*kmsg.DescribeUserSCRAMCredentialsResponse)
 	resp.ErrorMessage = new("")
-	for _, user := range slices.Sorted(maps.Keys(named)) {
+	for _, user := range sorts.SortedKeys(named) {
 		result := kmsg.DescribeUserSCRAMCredentialsResponseResult{User: user}
 		for _, m := range scram.Mechanisms() {
 			if c := image.ScramCredential(int8(m), user); c != nil && named[user] == 1 {

@@ -2,7 +2,6 @@ package groups
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
 
@@ -10,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -28,7 +28,7 @@ const endOffsetsTimeout = 10 * time.Second
 func (h *Handlers) fetchEndOffsets(
 	ctx context.Context, partitions []kafka.TopicPartition,
 ) map[kafka.TopicPartition]endOffset {
-	slices.SortFunc(partitions, kafka.TopicPartition.Compare)
+	sorts.SortFunc(partitions, kafka.TopicPartition.Compare)
 	ends := map[kafka.TopicPartition]endOffset{}
 	byLeader := map[kafka.NodeID][]kafka.TopicPartition{}
 	for _, tp := range partitions {

@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
-	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -18,6 +17,8 @@ import (
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/txn"
+	"moldau.dev/moldau/internal/base/locked"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 	"moldau.dev/moldau/internal/kafka/protocol"
@@ -46,7 +47,7 @@ type Handlers struct {
 	Brokers  *peer.Client
 
 	// loggedHints is the set of hints that rejectDisabled has logged.
-	loggedHints sync.Map
+	loggedHints locked.Map[string, bool]
 }
 
 func clientOf(rc *request.Context) group.Client {
@@ -159,7 +160,7 @@ func (h *Handlers) DeleteGroups(
 ) (*kmsg.DeleteGroupsResponse, error) {
 	denied := *req
 	var ids []string
-	ids, denied.Groups = splitGroups(rc, kmsg.ACLOperationDelete, slices.Sorted(slices.Values(dedup(req.Groups))))
+	ids, denied.Groups = splitGroups(rc, kmsg.ACLOperationDelete, sorts.Sorted(slices.Values(dedup(req.Groups))))
 	resp := protocol.ErrorResponse(&denied, kerr.GroupAuthorizationFailed).(*kmsg.DeleteGroupsResponse)
 	resp.Groups = append(h.Groups.DeleteGroups(ctx, ids), resp.Groups...)
 	return resp, nil

@@ -13,6 +13,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/mirror"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
@@ -73,7 +74,7 @@ func describeSelection(s mirrortag.Selection) (details []string) {
 	if len(s.Topics) == 0 {
 		return []string{"mirror " + s.Mirror}
 	}
-	for _, topic := range slices.Compact(slices.Sorted(slices.Values(s.Topics))) {
+	for _, topic := range slices.Compact(sorts.Sorted(slices.Values(s.Topics))) {
 		details = append(details, fmt.Sprintf("topic %s of mirror %s", topic, s.Mirror))
 	}
 	return details

@@ -3,14 +3,13 @@ package topics
 import (
 	"context"
 	"iter"
-	"maps"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
@@ -161,7 +160,7 @@ func deniedErrors[T any](denied []T, nameOf func(T) string) iter.Seq2[string, er
 				errs[name] = errDuplicateTopic
 			}
 		}
-		for _, name := range slices.Sorted(maps.Keys(errs)) {
+		for _, name := range sorts.SortedKeys(errs) {
 			if !yield(name, errs[name]) {
 				return
 			}

@@ -10,6 +10,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
@@ -82,7 +83,7 @@ func requestedNames(image *metadata.Image, req *kmsg.DescribeTopicPartitionsRequ
 			names = append(names, t.Topic)
 		}
 	}
-	slices.Sort(names)
+	sorts.Sort(names)
 	return slices.Values(slices.Compact(names))
 }
 

@@ -13,6 +13,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/api/routing"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension"
 )
@@ -131,7 +132,7 @@ func (h *Handlers) createMissing(
 			missing = append(missing, *t.Topic)
 		}
 	}
-	slices.Sort(missing)
+	sorts.Sort(missing)
 	missing = slices.Compact(missing)
 	if len(missing) > 0 && !rc.Allows(kmsg.ACLOperationCreate, request.Cluster) {
 		missing, forbidden = request.Split(missing, func(name *string) bool {

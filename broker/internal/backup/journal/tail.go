@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 )
@@ -145,7 +146,7 @@ func (s *Summary) Tail(base Base) Tail {
 			usable = append(usable, span{from, min(available.to, tail.matchingEnd(t.history, from))})
 		}
 	}
-	slices.SortFunc(usable, func(a, b span) int { return cmp.Compare(a.from, b.from) })
+	sorts.SortFunc(usable, func(a, b span) int { return cmp.Compare(a.from, b.from) })
 	tail.End = tail.Start
 	for _, next := range usable {
 		if next.from <= tail.End {

@@ -23,6 +23,9 @@ import (
 
 // Values holds one T for each CPU. The zero value is ready to use, and each T starts as its zero value. The number of
 // copies is GOMAXPROCS at the first use. If GOMAXPROCS grows later, some CPUs share a copy.
+//
+// Local, All and Len are functions, because Go would compile methods again in each package that uses a struct with
+// such a field.
 type Values[T any] struct {
 	copies atomic.Pointer[[]padded[T]]
 }
@@ -35,8 +38,8 @@ type padded[T any] struct {
 }
 
 // Local returns the copy of the CPU that runs the caller.
-func (v *Values[T]) Local() *T {
-	copies, i := v.load(), current()
+func Local[T any](v *Values[T]) *T {
+	copies, i := load(v), current()
 	if i >= len(copies) {
 		i %= len(copies)
 	}
@@ -44,9 +47,9 @@ func (v *Values[T]) Local() *T {
 }
 
 // All returns the copies of all CPUs, always in the same order.
-func (v *Values[T]) All() iter.Seq[*T] {
+func All[T any](v *Values[T]) iter.Seq[*T] {
 	return func(yield func(*T) bool) {
-		copies := v.load()
+		copies := load(v)
 		for i := range copies {
 			if !yield(&copies[i].value) {
 				return
@@ -56,9 +59,9 @@ func (v *Values[T]) All() iter.Seq[*T] {
 }
 
 // Len returns the number of copies.
-func (v *Values[T]) Len() int { return len(v.load()) }
+func Len[T any](v *Values[T]) int { return len(load(v)) }
 
-func (v *Values[T]) load() []padded[T] {
+func load[T any](v *Values[T]) []padded[T] {
 	if v.copies.Load() == nil {
 		v.copies.CompareAndSwap(nil, new(make([]padded[T], runtime.GOMAXPROCS(0))))
 	}
@@ -83,11 +86,11 @@ func procUnpin()
 type Counter struct{ parts Values[atomic.Int64] }
 
 // Add adds n to the counter.
-func (c *Counter) Add(n int64) { c.parts.Local().Add(n) }
+func (c *Counter) Add(n int64) { Local(&c.parts).Add(n) }
 
 // Load returns the value. It includes all completed calls of Add, and any subset of the concurrent ones.
 func (c *Counter) Load() (sum int64) {
-	for part := range c.parts.All() {
+	for part := range All(&c.parts) {
 		sum += part.Load()
 	}
 	return sum
@@ -102,7 +105,7 @@ type ReadLock struct{ part *sync.RWMutex }
 
 // RLock locks m for reading. The caller must call RUnlock on the result, as in defer m.RLock().RUnlock().
 func (m *RWMutex) RLock() ReadLock {
-	part := m.parts.Local()
+	part := Local(&m.parts)
 	part.RLock()
 	return ReadLock{part}
 }
@@ -112,14 +115,14 @@ func (l ReadLock) RUnlock() { l.part.RUnlock() }
 
 // Lock locks m for writing. Its cost is proportional to the number of CPUs.
 func (m *RWMutex) Lock() {
-	for part := range m.parts.All() {
+	for part := range All(&m.parts) {
 		part.Lock()
 	}
 }
 
 // Unlock unlocks m for writing.
 func (m *RWMutex) Unlock() {
-	for part := range m.parts.All() {
+	for part := range All(&m.parts) {
 		part.Unlock()
 	}
 }

@@ -43,13 +43,13 @@ func TestWriterExcludesTheReadersOfEveryCPU(t *testing.T) {
 	var mu RWMutex
 	mu.Lock()
 	defer mu.Unlock()
-	for part := range mu.parts.All() {
+	for part := range All(&mu.parts) {
 		if part.TryRLock() {
 			t.Error("a reader got the lock")
 			part.RUnlock()
 		}
 	}
-	if n := mu.parts.Len(); n != 4 {
+	if n := Len(&mu.parts); n != 4 {
 		t.Errorf("the lock has %d parts, want 4", n)
 	}
 }

@@ -1,10 +1,10 @@
 // Package purgatory holds delayed operations without a goroutine for each. Examples are a Produce request that waits
 // for replication and a Fetch request that waits for data.
 //
-// An Operation watches keys, which are typically partitions. After a goroutine has changed the state that a key
-// represents, it calls Check, which tries to complete the key's operations on that same goroutine. An operation that is
-// still incomplete at its deadline expires. Wait offers the same mechanism to a handler that can block its own
-// goroutine.
+// An Operation watches keys, which are typically partitions. Each key holds a List of its operations. After a goroutine
+// has changed the state that a key represents, it calls List.Check, which tries to complete these operations on that
+// same goroutine. An operation that is still incomplete at its deadline expires. Wait offers the same mechanism to a
+// handler that can block its own goroutine.
 //
 // The package maintains these invariants:
 //   - An operation ends exactly once, either because TryComplete returns true or through OnExpire, regardless of how

@@ -9,44 +9,38 @@ import (
 	"moldau.dev/moldau/broker/internal/base/percpu"
 )
 
-// Purgatory holds delayed operations that watch keys of type K. It is safe for concurrent use. Create it with New.
-type Purgatory[K any] struct {
-	name   string
-	listOf func(K) *List
+// Purgatory holds delayed operations of one kind. It is safe for concurrent use. Create it with New.
+type Purgatory struct {
 	size   percpu.Counter
 	timers timers
 }
 
-// New returns an empty purgatory. The name is Kafka's name for the purgatory, such as Produce or Fetch, and is used as
-// a metric label. listOf returns the watch list of a key, which is usually a field of the key.
-func New[K any](name string, listOf func(K) *List) *Purgatory[K] {
-	p := &Purgatory[K]{name: name, listOf: listOf}
+// New returns an empty purgatory.
+func New() *Purgatory {
+	p := new(Purgatory)
 	p.timers.init()
 	return p
 }
 
-// Name returns the name that was passed to New.
-func (p *Purgatory[K]) Name() string { return p.name }
-
 // Size returns the number of waiting operations. Kafka's PurgatorySize instead counts an operation once per key, and
 // includes completed operations until they are purged.
-func (p *Purgatory[K]) Size() int { return int(max(p.size.Load(), 0)) }
+func (p *Purgatory) Size() int { return int(max(p.size.Load(), 0)) }
 
 // Run expires operations at their deadlines until ctx is done. It then expires all operations that have a deadline, and
 // later operations with a deadline expire immediately, so that no request hangs when the node stops. Run always returns
 // nil.
-func (p *Purgatory[K]) Run(ctx context.Context) error {
+func (p *Purgatory) Run(ctx context.Context) error {
 	p.timers.run(ctx)
 	return nil
 }
 
 // Watch tries to complete the operation, and reports whether it has already completed or expired. If the operation
-// cannot complete yet, Watch adds it to the watch list of each key. Every later Check of one of those keys tries it
-// again, until its deadline. Watch also retries once after adding it, so that a concurrent Check is not missed.
+// cannot complete yet, Watch adds it to each list. Every later Check of one of those lists tries it again, until its
+// deadline. Watch also retries once after adding it, so that a concurrent Check is not missed.
 //
 // The caller may ignore the result, because the outcome is always delivered through the operation's callbacks. Reusing
 // an operation after its Freed callback has run does not allocate.
-func (p *Purgatory[K]) Watch(op *Operation, keys ...K) bool {
+func (p *Purgatory) Watch(op *Operation, lists ...*List) bool {
 	op.begin()
 	defer op.unpin()
 	if op.try() {
@@ -54,7 +48,7 @@ func (p *Purgatory[K]) Watch(op *Operation, keys ...K) bool {
 		return true
 	}
 	op.pins.Add(1) // Increment the operation's reference count once, regardless of how many watch lists it is added to.
-	p.addToWatchLists(op, keys)
+	p.addToWatchLists(op, lists)
 	if !op.Deadline.IsZero() && !p.timers.add(op) {
 		op.expire()
 	}
@@ -68,37 +62,17 @@ func (p *Purgatory[K]) Watch(op *Operation, keys ...K) bool {
 //
 // ForceComplete may be called just before Watch. It must not be called after the operation has completed or expired,
 // because the operation may have been reused by then.
-func (p *Purgatory[K]) ForceComplete(op *Operation) { p.timers.expireSoon(op) }
+func (p *Purgatory) ForceComplete(op *Operation) { p.timers.expireSoon(op) }
 
-// addToWatchLists puts the operation on the list of each key.
-func (p *Purgatory[K]) addToWatchLists(op *Operation, keys []K) {
+func (p *Purgatory) addToWatchLists(op *Operation, lists []*List) {
 	op.size = &p.size
 	op.size.Add(1)
-	op.nodes = slices.Grow(op.nodes[:0], len(keys))[:len(keys)]
-	for i, key := range keys {
+	op.nodes = slices.Grow(op.nodes[:0], len(lists))[:len(lists)]
+	for i, list := range lists {
 		n := &op.nodes[i]
-		*n = node{op: op, list: p.listOf(key)}
-		n.list.add(n)
+		*n = node{op: op, list: list}
+		list.add(n)
 	}
-}
-
-// Check tries to complete every operation that watches the key, and returns the number of operations completed. The
-// callbacks run on the caller's goroutine. Check costs only an atomic load if there is no such operation.
-func (p *Purgatory[K]) Check(key K) int {
-	list := p.listOf(key)
-	if list.first.Load() == nil {
-		return 0
-	}
-	// Collect the key's operations in a stack array. Most keys have few, so this usually avoids an allocation.
-	var few [16]*Operation
-	completed := 0
-	for _, op := range list.pin(few[:0]) {
-		if op.try() {
-			completed++
-		}
-		op.unpin()
-	}
-	return completed
 }
 
 // List holds the operations that watch one key in one purgatory. The zero value is an empty list.
@@ -114,6 +88,24 @@ type node struct {
 	op         *Operation
 	list       *List
 	prev, next *node
+}
+
+// Check tries to complete every operation in the list, and returns the number of operations completed. The
+// callbacks run on the caller's goroutine. Check costs only an atomic load if the list is empty.
+func (l *List) Check() int {
+	if l.first.Load() == nil {
+		return 0
+	}
+	// Collect the operations in a stack array. Most lists have few, so this usually avoids an allocation.
+	var few [16]*Operation
+	completed := 0
+	for _, op := range l.pin(few[:0]) {
+		if op.try() {
+			completed++
+		}
+		op.unpin()
+	}
+	return completed
 }
 
 func (l *List) add(n *node) {

@@ -12,6 +12,7 @@ import (
 	"go.uber.org/goleak"
 	"pgregory.net/rapid"
 
+	"moldau.dev/moldau/broker/internal/base/percpu"
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/proptest"
@@ -44,24 +45,29 @@ func newCountingOp(deadline time.Time) *countingOp {
 
 // testPurgatory is a purgatory whose keys are plain values.
 type testPurgatory[K comparable] struct {
-	*Purgatory[K]
+	*Purgatory
 	lists sync.Map
 }
 
-func newPurgatory[K comparable]() *testPurgatory[K] {
-	p := new(testPurgatory[K])
-	p.Purgatory = New("Test", func(key K) *List {
-		list, ok := p.lists.Load(key)
-		if !ok {
-			list, _ = p.lists.LoadOrStore(key, new(List))
-		}
-		return list.(*List)
-	})
-	return p
+func newPurgatory[K comparable]() *testPurgatory[K] { return &testPurgatory[K]{Purgatory: New()} }
+
+func (p *testPurgatory[K]) listsOf(keys ...K) (lists []*List) {
+	for _, key := range keys {
+		list, _ := p.lists.LoadOrStore(key, new(List))
+		lists = append(lists, list.(*List))
+	}
+	return lists
 }
 
-// newListPurgatory returns a purgatory whose keys are their own lists, so that finding a list costs nothing.
-func newListPurgatory() *Purgatory[*List] { return New("Test", func(l *List) *List { return l }) }
+func (p *testPurgatory[K]) Watch(op *Operation, keys ...K) bool {
+	return p.Purgatory.Watch(op, p.listsOf(keys...)...)
+}
+
+func (p *testPurgatory[K]) Wait(ctx context.Context, deadline time.Time, try func() bool, keys ...K) bool {
+	return p.Purgatory.Wait(ctx, deadline, try, p.listsOf(keys...)...)
+}
+
+func (p *testPurgatory[K]) Check(key K) int { return p.listsOf(key)[0].Check() }
 
 // expectEmpty fails the test if the purgatory still holds an operation or a timer.
 func expectEmpty[K comparable](t testing.TB, p *testPurgatory[K]) {
@@ -74,7 +80,7 @@ func expectEmpty[K comparable](t testing.TB, p *testPurgatory[K]) {
 			t.Errorf("the list of key %v is not empty", key)
 		}
 	}
-	for h := range p.timers.heaps.All() {
+	for h := range percpu.All(&p.timers.heaps) {
 		if n := len(h.heap); n != 0 {
 			t.Errorf("%d timers are left", n)
 		}
@@ -464,26 +470,26 @@ func TestTimerHeapMatchesModel(t *testing.T) {
 }
 
 func BenchmarkCheckUnwatched(b *testing.B) {
-	p, key := newListPurgatory(), new(List)
+	key := new(List)
 	b.ReportAllocs()
 	for b.Loop() {
-		p.Check(key)
+		key.Check()
 	}
 }
 
 func BenchmarkWatchAndCheck(b *testing.B) {
-	p, key := newListPurgatory(), new(List)
+	p, key := New(), new(List)
 	b.ReportAllocs()
 	for b.Loop() {
 		ready := false
 		p.Watch(&Operation{TryComplete: func() bool { return ready }, Deadline: time.Now().Add(time.Hour)}, key)
 		ready = true
-		p.Check(key)
+		key.Check()
 	}
 }
 
 func TestReusedOperationDoesNotAllocate(t *testing.T) {
-	p := newListPurgatory()
+	p := New()
 	keys := []*List{{}, {}}
 	ready := false
 	op := &Operation{TryComplete: func() bool { return ready }, Deadline: time.Now().Add(time.Hour)}
@@ -491,7 +497,7 @@ func TestReusedOperationDoesNotAllocate(t *testing.T) {
 		ready = false
 		p.Watch(op, keys...)
 		ready = true
-		p.Check(keys[1])
+		keys[1].Check()
 	}); n >= 1 && !race.Enabled {
 		t.Errorf("got %v allocations, want 0", n)
 	}

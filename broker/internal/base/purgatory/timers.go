@@ -75,7 +75,7 @@ func (t *timers) run(ctx context.Context) {
 // expireDue expires the operations that are due at now, and sets wakeAt to the next deadline.
 func (t *timers) expireDue(now time.Duration) {
 	t.wakeAt.Store(int64(never))
-	for h := range t.heaps.All() {
+	for h := range percpu.All(&t.heaps) {
 		t.lowerWakeAt(h.expireDue(now))
 	}
 }
@@ -106,7 +106,7 @@ func (t *timers) wakeBy(deadline time.Duration) {
 // add adds the operation's deadline to the heap of the caller's CPU. It returns false if the operation must expire
 // immediately, because ForceComplete was called or the timer goroutine has stopped.
 func (t *timers) add(op *Operation) bool {
-	h, deadline := t.heaps.Local(), op.Deadline.Sub(t.base)
+	h, deadline := percpu.Local(&t.heaps), op.Deadline.Sub(t.base)
 	h.mu.Lock()
 	op.heap.Store(h)
 	if t.closed.Load() || op.forced.Load() {

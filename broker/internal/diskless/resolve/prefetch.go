@@ -10,6 +10,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -62,7 +63,7 @@ func (c *Cache) rollLargest(led []*partition) {
 		total += sizes[p]
 	}
 	largestFirst := func(a, b *partition) int { return cmp.Compare(sizes[b], sizes[a]) }
-	for _, p := range slices.SortedFunc(slices.Values(led), largestFirst) {
+	for _, p := range sorts.SortedFunc(slices.Values(led), largestFirst) {
 		if total <= c.limit.Load()/3*2 || sizes[p] < minRolledBytes {
 			return
 		}
@@ -152,7 +153,7 @@ func limitToOldestObjects(chunks map[*partition]chunk) {
 	if len(uses) == 0 {
 		return
 	}
-	slices.Sort(uses)
+	sorts.Sort(uses)
 	oldest := slices.Compact(slices.Clone(uses))
 	oldest = oldest[:min(len(oldest), sweepObjects)]
 	last := oldest[len(oldest)-1]

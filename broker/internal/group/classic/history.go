@@ -2,10 +2,9 @@ package classic
 
 import (
 	"cmp"
-	"maps"
-	"slices"
 	"time"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
@@ -20,7 +19,7 @@ func (g *Group) recordEvent(now time.Time, kind observed.Kind, m *member, reason
 
 // Observe returns the group's recent events, for diagnostics. The caller must add the offset commits.
 func (g *Group) Observe(now time.Time) observed.Group {
-	o := observed.Group{Topics: slices.Sorted(maps.Keys(g.lastSubscribed)), Events: g.history.Events(now)}
+	o := observed.Group{Topics: sorts.SortedKeys(g.lastSubscribed), Events: g.history.Events(now)}
 	if !g.stateTime.IsZero() {
 		o.InState = now.Sub(g.stateTime)
 	}

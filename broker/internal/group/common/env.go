@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"log/slog"
 	"maps"
-	"slices"
 	"time"
 	"unicode/utf16"
 
@@ -13,6 +12,7 @@ import (
 	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/broker/internal/group/classic"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 )
@@ -84,7 +84,7 @@ func (e *Env) Racks(p *metadata.Partition) []string {
 			racks = append(racks, rack)
 		}
 	}
-	slices.Sort(racks)
+	sorts.Sort(racks)
 	return racks
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/coordinator"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/extension/observed"
@@ -175,7 +176,7 @@ func (b *Base[M, T, C]) Observe(now time.Time) observed.Group {
 }
 
 // MemberIDs returns the sorted member IDs.
-func (b *Base[M, T, C]) MemberIDs() []string { return slices.Sorted(maps.Keys(b.Members)) }
+func (b *Base[M, T, C]) MemberIDs() []string { return sorts.SortedKeys(b.Members) }
 
 // Member returns a member's metadata, or UNKNOWN_MEMBER_ID.
 func (b *Base[M, T, C]) Member(id string) (M, error) {
@@ -189,7 +190,7 @@ func (b *Base[M, T, C]) Member(id string) (M, error) {
 // Topics returns the sorted names of the subscribed topics. The caller must not modify the slice.
 func (b *Base[M, T, C]) Topics() []string {
 	if b.topics.names == nil && len(b.subscribers) > 0 {
-		b.topics.names = slices.Sorted(maps.Keys(b.subscribers))
+		b.topics.names = sorts.SortedKeys(b.subscribers)
 	}
 	return b.topics.names
 }

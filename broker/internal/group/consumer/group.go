@@ -1,7 +1,6 @@
 package consumer
 
 import (
-	"maps"
 	"slices"
 	"time"
 
@@ -10,6 +9,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/broker/internal/group/common"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
@@ -297,7 +297,7 @@ func (g *Group) withTopicNames(a common.Assignment) (named kmsg.Assignment) {
 // Tombstones implements common.Group.
 func (g *Group) Tombstones() []common.Record {
 	records := g.TombstonesWith()
-	for _, regex := range slices.Sorted(maps.Keys(g.resolved)) {
+	for _, regex := range sorts.SortedKeys(g.resolved) {
 		records = append(records, common.Record{Type: regexType, Group: g.ID, Name: regex})
 	}
 	return append(records, common.Record{Type: partitionMetadataType, Group: g.ID},

@@ -6,6 +6,7 @@ import (
 	"moldau.dev/moldau/broker/internal/base/flex"
 	"moldau.dev/moldau/broker/internal/group/classic"
 	"moldau.dev/moldau/broker/internal/group/common"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -313,7 +314,7 @@ func (v *ResolvedRegex) topics() []string {
 
 // sortAndDedup sorts and deduplicates names in place. It returns nil for nil.
 func sortAndDedup(names []string) []string {
-	slices.Sort(names)
+	sorts.Sort(names)
 	return slices.Compact(names)
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"moldau.dev/moldau/broker/internal/coordinator"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -147,7 +148,7 @@ func (s *Store) HasPending(group string) bool { return len(s.pendingProducers[gr
 
 // Topics returns the sorted topics for which the group has committed offsets.
 func (s *Store) Topics(group string) []string {
-	return slices.Sorted(maps.Keys(s.committed[group]))
+	return sorts.SortedKeys(s.committed[group])
 }
 
 // Partitions returns the sorted partitions of a topic for which the group has committed offsets.

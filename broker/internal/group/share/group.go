@@ -11,6 +11,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/broker/internal/group/common"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
@@ -172,7 +173,7 @@ func (g *Group) update(now time.Time, clientID, clientHost string, req *kmsg.Sha
 	}
 	m := &member{RackID: cmp.Or(req.RackID, old.RackID), ClientID: clientID, ClientHost: clientHost, Topics: old.Topics}
 	if req.SubscribedTopicNames != nil {
-		m.Topics = slices.Compact(slices.Sorted(slices.Values(req.SubscribedTopicNames)))
+		m.Topics = slices.Compact(sorts.Sorted(slices.Values(req.SubscribedTopicNames)))
 	}
 	if !common.EqualValues(old, m) {
 		g.Write(memberType, req.MemberID, m)

@@ -2,11 +2,12 @@ package streams
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // Describe returns the group's entry for a StreamsGroupDescribe response.
@@ -38,7 +39,7 @@ func (g *Group) Describe() kmsg.StreamsGroupDescribeResponseGroup {
 }
 
 func (l *layout) describe(topics []kmsg.TopicInfo) []kmsg.TopicInfo {
-	topics = slices.SortedFunc(slices.Values(topics), func(a, b kmsg.TopicInfo) int {
+	topics = sorts.SortedFunc(slices.Values(topics), func(a, b kmsg.TopicInfo) int {
 		return strings.Compare(a.Topic, b.Topic)
 	})
 	for i := 0; l.notReady == nil && i < len(topics); i++ {
@@ -68,7 +69,7 @@ func (g *Group) describeMember(id string) kmsg.StreamsGroupDescribeResponseGroup
 	if e := m.UserEndpoint; e != nil {
 		d.UserEndpoint = &kmsg.StreamsGroupDescribeResponseGroupMemberUserEndpoint{Host: e.Host, Port: e.Port}
 	}
-	for _, key := range slices.Sorted(maps.Keys(m.ClientTags)) {
+	for _, key := range sorts.SortedKeys(m.ClientTags) {
 		d.ClientTags = append(d.ClientTags,
 			kmsg.StreamsGroupDescribeResponseGroupMemberClientTag{Key: key, Value: m.ClientTags[key]})
 	}
@@ -84,7 +85,7 @@ func (ts tasks) describe() kmsg.StreamsAssignment {
 }
 
 func describeOffsets(offsets map[task]int64) (list []kmsg.TaskOffset) {
-	for _, t := range slices.SortedFunc(maps.Keys(offsets), task.compare) {
+	for _, t := range sorts.SortedKeysFunc(offsets, task.compare) {
 		list = append(list, kmsg.TaskOffset{SubtopologyID: t.subtopology, Partition: t.partition, Offset: offsets[t]})
 	}
 	return list

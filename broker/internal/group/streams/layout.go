@@ -3,11 +3,12 @@ package streams
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // Status reports a condition to a member, such as the reason why it has no tasks.
@@ -82,7 +83,7 @@ func (l *layout) resolve(subtopologies []subtopology) (notReady *Status) {
 			l.stateful[id] = true
 		}
 	}
-	for _, topic := range slices.Sorted(maps.Keys(internal)) {
+	for _, topic := range sorts.SortedKeys(internal) {
 		switch has, wanted := l.partitions[topic], l.required[topic]; has {
 		case 0:
 			absent = append(absent, topic)
@@ -171,7 +172,7 @@ func (l *layout) has(t task) bool { return t.partition >= 0 && t.partition < l.t
 
 // all returns all tasks, sorted by subtopology and partition.
 func (l *layout) all() (tasks []task) {
-	for _, id := range slices.Sorted(maps.Keys(l.tasks)) {
+	for _, id := range sorts.SortedKeys(l.tasks) {
 		for partition := range l.tasks[id] {
 			tasks = append(tasks, task{id, partition})
 		}

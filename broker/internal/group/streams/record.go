@@ -8,6 +8,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/base/flex"
 	"moldau.dev/moldau/broker/internal/group/common"
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 const (
@@ -92,7 +93,7 @@ func codeMap(c *flex.Codec, m *map[string]string) {
 		*m = map[string]string{}
 	}
 	keys := slices.AppendSeq([]string{}, maps.Keys(*m))
-	slices.Sort(keys)
+	sorts.Sort(keys)
 	flex.NullableArray(c, &keys, 3, func(key *string) {
 		value := (*m)[*key]
 		c.String(key)

@@ -3,11 +3,12 @@ package streams
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 type task struct {
@@ -59,7 +60,7 @@ func reportedTasks(req *kmsg.StreamsGroupHeartbeatRequest) tasks {
 // ids returns the sorted tasks that have any of the given roles. The result is never nil.
 func (ts tasks) ids(of ...role) []kmsg.TaskIDs {
 	list := []kmsg.TaskIDs{}
-	for _, t := range slices.SortedFunc(maps.Keys(ts), task.compare) {
+	for _, t := range sorts.SortedKeysFunc(ts, task.compare) {
 		if !slices.Contains(of, ts[t]) {
 			continue
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/jdk"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -70,7 +71,7 @@ func names(topics []kmsg.TopicInfo) []string {
 	return list
 }
 
-func distinct(list []string) []string { return slices.Compact(slices.Sorted(slices.Values(list))) }
+func distinct(list []string) []string { return slices.Compact(sorts.Sorted(slices.Values(list))) }
 
 func invalidTopology(format string, args ...any) error {
 	return kafka.Errorf(kerr.StreamsInvalidTopology, format, args...)
@@ -172,7 +173,7 @@ func validateSubtopology(s *subtopology) error {
 }
 
 func byID(subtopologies []subtopology) []subtopology {
-	return slices.SortedFunc(slices.Values(subtopologies), func(a, b subtopology) int {
+	return sorts.SortedFunc(slices.Values(subtopologies), func(a, b subtopology) int {
 		return strings.Compare(a.SubtopologyID, b.SubtopologyID)
 	})
 }

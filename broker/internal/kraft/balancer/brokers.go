@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 )
@@ -115,7 +116,7 @@ func (b *Balancer) brokerIDs() []kafka.NodeID {
 			ids = append(ids, id)
 		}
 	}
-	slices.Sort(ids)
+	sorts.Sort(ids)
 	return ids
 }
 

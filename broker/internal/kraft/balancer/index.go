@@ -3,10 +3,10 @@ package balancer
 import (
 	"bytes"
 	"cmp"
-	"maps"
 	"slices"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -52,7 +52,7 @@ func registrations(image *metadata.Image) (brokers map[kafka.NodeID]*metadata.Br
 	if slices.Contains(racks, "") {
 		return brokers, nil
 	}
-	slices.Sort(racks)
+	sorts.Sort(racks)
 	return brokers, slices.Compact(racks)
 }
 
@@ -141,7 +141,7 @@ func (x *index) violatesRacks(replicas []kafka.NodeID) bool {
 
 // movingKeys returns the partitions that the balancer is moving, in a deterministic order.
 func (x *index) movingKeys() []partitionKey {
-	return slices.SortedFunc(maps.Keys(x.moving), func(a, b partitionKey) int {
+	return sorts.SortedKeysFunc(x.moving, func(a, b partitionKey) int {
 		return cmp.Or(bytes.Compare(a.topicID[:], b.topicID[:]), cmp.Compare(a.id, b.id))
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/extension/operations"
@@ -73,7 +74,7 @@ func (b *Balancer) Status(now time.Time, image *metadata.Image) operations.Balan
 		})
 		status.Moves = append(status.Moves, b.describe(key, partition.MoveReason, change, b.loads.of(key).bytesLeft()))
 	}
-	slices.SortFunc(status.Moves, func(a, b operations.BalancerMove) int {
+	sorts.SortFunc(status.Moves, func(a, b operations.BalancerMove) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
 	stats := b.Stats()

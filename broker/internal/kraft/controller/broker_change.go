@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -79,7 +80,7 @@ func inISROrELR(p topicPartition, id kafka.NodeID) bool {
 
 // fenceBrokers returns the records that remove the brokers from all ISRs and then fence them. It sorts ids.
 func (c *Core) fenceBrokers(ids ...kafka.NodeID) []metadata.Record {
-	slices.Sort(ids)
+	sorts.Sort(ids)
 	records := c.leaveISRs(ids...)
 	for _, id := range ids {
 		records = append(records, &metadata.BrokerRegistrationChangeRecord{

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/extension"
@@ -390,7 +391,7 @@ func (change *configChange) replace(configs []kmsg.AlterConfigsRequestResourceCo
 			change.set(configs[i].Name, configs[i].Value)
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(change.existing)) {
+	for _, name := range sorts.SortedKeys(change.existing) {
 		if _, ok := given[name]; !ok {
 			change.implied = append(change.implied, change.record(name, nil))
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/protocol"
@@ -311,7 +312,7 @@ func (c *Core) checkAssignment(replicas []kafka.NodeID, replicationFactor int, e
 		return kafka.Errorf(kerr.InvalidReplicaAssignment,
 			"The manual partition assignment includes an empty replica list.")
 	}
-	sorted := slices.Sorted(slices.Values(replicas))
+	sorted := sorts.Sorted(slices.Values(replicas))
 	for i, id := range sorted {
 		b := c.image.Broker(id)
 		switch {
@@ -349,7 +350,7 @@ func (c *Core) effectiveTopicConfigs(name string, records []metadata.Record) []k
 	}
 	entries := config.DescribeTopic(c.options.Config, name, c.image.Config(clusterResource),
 		c.image.Config(brokerResource(c.options.NodeID)), explicit)
-	slices.SortFunc(entries, func(a, b config.Entry) int { return cmp.Compare(a.Name, b.Name) })
+	sorts.SortFunc(entries, func(a, b config.Entry) int { return cmp.Compare(a.Name, b.Name) })
 	described := make([]kmsg.CreateTopicsResponseTopicConfig, 0, len(entries))
 	for _, entry := range entries {
 		d := kmsg.NewCreateTopicsResponseTopicConfig()

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/operations"
 )
@@ -135,7 +136,7 @@ func unknownNodeError(id kafka.NodeID) error {
 }
 
 func sortedSet(ids []kafka.NodeID) []kafka.NodeID {
-	slices.Sort(ids)
+	sorts.Sort(ids)
 	return slices.Compact(ids)
 }
 
@@ -203,7 +204,7 @@ func (c *Core) evictDecommissions(keep []kafka.NodeID) (records []metadata.Recor
 		return nil, kafka.Errorf(kerr.InvalidRequest, "At most %d nodes can be decommissioned at the same time.",
 			maxDecommissions)
 	}
-	slices.SortStableFunc(complete, func(a, b *metadata.Decommission) int { return a.Completed.Compare(b.Completed) })
+	sorts.SortStableFunc(complete, func(a, b *metadata.Decommission) int { return a.Completed.Compare(b.Completed) })
 	for _, d := range complete[:excess] {
 		records = append(records, metadata.RemoveDecommissionRecord(d.NodeID))
 	}

@@ -1,14 +1,13 @@
 package controller
 
 import (
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
@@ -78,7 +77,7 @@ func (c *Core) DeleteTopics(_ time.Time, req *kmsg.DeleteTopicsRequest) Result {
 // a new topic of the same name then has the old topic's configs.
 func configDeletionRecords(topic string, config map[string]string) []metadata.Record {
 	var records []metadata.Record
-	for _, key := range slices.Sorted(maps.Keys(config)) {
+	for _, key := range sorts.SortedKeys(config) {
 		records = append(records, &metadata.ConfigRecord{
 			ResourceType: metadata.ResourceTopic,
 			ResourceName: topic,

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -183,7 +184,7 @@ func (c *Core) addReplicas(
 		}
 		p.replicas = slices.Insert(slices.Clone(p.replicas), at, broker)
 	}
-	p.adding = slices.Sorted(slices.Values(slices.Concat(partition.AddingReplicas, brokers)))
+	p.adding = sorts.Sorted(slices.Values(slices.Concat(partition.AddingReplicas, brokers)))
 	return p.record()
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/operations"
 )
@@ -226,7 +227,7 @@ func (c *Core) checkPartitionsWithout(id kafka.NodeID, d *operations.StopDecisio
 		}
 	}
 	if len(blocking) > 0 {
-		slices.Sort(awaited)
+		sorts.Sort(awaited)
 		d.Obstacles = append(d.Obstacles, fmt.Sprintf("%s would have too few in-sync replicas (not in sync: %s)",
 			describePartitionList(blocking), describeNodeList("broker", awaited)))
 	}

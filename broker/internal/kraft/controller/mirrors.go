@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/kafka/extension"
@@ -157,7 +158,7 @@ func (c *Core) replaceMirroredACLs(mirror string, wanted []acl.Binding) (records
 			records = append(records, &metadata.RemoveAccessControlEntryRecord{ID: r.ID})
 		}
 	}
-	for _, b := range slices.SortedFunc(maps.Keys(missing), acl.Binding.Compare) {
+	for _, b := range sorts.SortedKeysFunc(missing, acl.Binding.Compare) {
 		records = append(records, metadata.ACLRecord(idOf(b), b))
 	}
 	return records, nil
@@ -255,7 +256,7 @@ func (c *Core) createMirroredTopic(
 	req := kmsg.CreateTopicsRequestTopic{
 		Topic: change.Name, NumPartitions: int32(len(change.SourceEpochs)), ReplicationFactor: change.ReplicationFactor,
 	}
-	for _, name := range slices.Sorted(maps.Keys(change.Configs)) {
+	for _, name := range sorts.SortedKeys(change.Configs) {
 		req.Configs = append(req.Configs,
 			kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: new(change.Configs[name])})
 	}
@@ -309,12 +310,12 @@ func (c *Core) setConfigs(
 	resource metadata.ConfigResource, values map[string]string, isReplaced func(name string) bool,
 ) ([]metadata.Record, error) {
 	change := configChange{resource: resource, existing: c.image.Config(resource)}
-	for _, name := range slices.Sorted(maps.Keys(change.existing)) {
+	for _, name := range sorts.SortedKeys(change.existing) {
 		if _, isKept := values[name]; !isKept && isReplaced(name) {
 			change.set(name, nil)
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(values)) {
+	for _, name := range sorts.SortedKeys(values) {
 		change.set(name, new(values[name]))
 	}
 	return change.records(), c.checkConfigChange(&change)

@@ -3,11 +3,11 @@ package controller
 import (
 	"cmp"
 	"math/rand/v2"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -39,7 +39,7 @@ type brokerRing struct {
 }
 
 func (r *brokerRing) init(random *rand.Rand) {
-	slices.Sort(r.brokers)
+	sorts.Sort(r.brokers)
 	if len(r.brokers) > 0 {
 		r.offset = random.IntN(len(r.brokers))
 	}
@@ -84,7 +84,7 @@ func newPlacer(random *rand.Rand, image *metadata.Image) *placer {
 			r.unfenced.brokers = append(r.unfenced.brokers, b.ID)
 		}
 	}
-	slices.SortFunc(p.racks, func(a, b *rack) int { return compareRacks(a.name, b.name) })
+	sorts.SortFunc(p.racks, func(a, b *rack) int { return compareRacks(a.name, b.name) })
 	for _, r := range p.racks {
 		r.unfenced.init(random)
 		r.fenced.init(random)

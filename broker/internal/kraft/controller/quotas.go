@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
@@ -120,7 +121,7 @@ func describeEntity(entity []kmsg.AlterClientQuotasRequestEntryEntity) string {
 		}
 		parts[i] = e.Type + "=" + name
 	}
-	slices.Sort(parts)
+	sorts.Sort(parts)
 	return "ClientQuotaEntity(entries={" + strings.Join(parts, ", ") + "})"
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
@@ -106,10 +107,10 @@ func (p *partitionChange) reassignTo(target []kafka.NodeID) {
 		keep = p.partition.Replicas
 	}
 	removing := without(p.partition.Replicas, target...)
-	removing = slices.Sorted(slices.Values(without(removing, without(removing, keep...)...)))
+	removing = sorts.Sorted(slices.Values(without(removing, without(removing, keep...)...)))
 	p.replicas = slices.Concat(target, removing)
 	p.removing = removing
-	p.adding = slices.Sorted(slices.Values(without(target, original...)))
+	p.adding = sorts.Sorted(slices.Values(without(target, original...)))
 }
 
 // cancelReassignment restores the original replicas. If only added replicas are in sync, that requires an unclean

@@ -2,14 +2,13 @@ package controller
 
 import (
 	"bytes"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/protocol"
 	"moldau.dev/moldau/internal/security/scram"
@@ -57,7 +56,7 @@ func (c *Core) AlterUserScramCredentials(now time.Time, req *kmsg.AlterUserSCRAM
 	resp := req.ResponseKind().(*kmsg.AlterUserSCRAMCredentialsResponse)
 	result := Result{Response: resp, Atomic: true}
 	deleted := map[string]bool{}
-	for _, user := range slices.Sorted(maps.Keys(errs)) {
+	for _, user := range sorts.SortedKeys(errs) {
 		err := errs[user]
 		resp.Results = append(resp.Results, kmsg.AlterUserSCRAMCredentialsResponseResult{
 			User:         user,

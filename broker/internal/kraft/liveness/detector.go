@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -99,7 +100,7 @@ func (d *Detector) Tick(now time.Time, view View) Decision {
 	maxSilence := silentRounds * d.round
 	maps.DeleteFunc(d.askedAt, func(_ kafka.NodeID, at time.Time) bool { return now.Sub(at) > maxSilence })
 	decision := Decision{Slow: d.endSuspicions(view), Next: now.Add(maxSilence)}
-	for _, id := range slices.Sorted(maps.Keys(view.LastHeard)) {
+	for _, id := range sorts.SortedKeys(view.LastHeard) {
 		if !d.watches(id, view) {
 			continue
 		}
@@ -129,7 +130,7 @@ func (d *Detector) Tick(now time.Time, view View) Decision {
 
 // endSuspicions forgets the brokers that have responded or are no longer watched. It returns the slow responses.
 func (d *Detector) endSuspicions(view View) (slow []SlowResponse) {
-	for _, id := range slices.Sorted(maps.Keys(d.suspicions)) {
+	for _, id := range sorts.SortedKeys(d.suspicions) {
 		s := d.suspicions[id]
 		heard, probed := view.LastHeard[id]
 		responded := probed && !heard.Before(s.since)
@@ -209,7 +210,7 @@ func (d *Detector) suspectedFor(rounds int) []kafka.NodeID {
 			ids = append(ids, id)
 		}
 	}
-	slices.Sort(ids)
+	sorts.Sort(ids)
 	return ids
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/kraft/probe"
 	"moldau.dev/moldau/broker/internal/network"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
@@ -49,7 +50,7 @@ func (c *contacts) recent(now time.Time) []contact {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	recent := slices.DeleteFunc(slices.Clone(c.all), func(old contact) bool { return now.Sub(old.at) > contactExpiry })
-	slices.SortFunc(recent, func(a, b contact) int { return int(a.id) - int(b.id) })
+	sorts.SortFunc(recent, func(a, b contact) int { return int(a.id) - int(b.id) })
 	return recent
 }
 

@@ -20,6 +20,7 @@ import (
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 )
@@ -244,7 +245,7 @@ func (f *Formation) state(now time.Time) probe.State {
 		Endpoints:   Endpoints(b.AdvertisedControllerListeners),
 		ClusterID:   f.ClusterID,
 		Candidate: &probe.Candidate{
-			Servers:    slices.Sorted(slices.Values(b.BootstrapServers)),
+			Servers:    sorts.Sorted(slices.Values(b.BootstrapServers)),
 			OwnServers: b.OwnBootstrapServers,
 			Empty:      f.Empty,
 			Ready:      f.hasListened(now) && len(f.contacts.recent(now)) == 0,

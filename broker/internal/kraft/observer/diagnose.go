@@ -5,15 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"net"
-	"slices"
 	"strings"
 	"syscall"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/security/sasl"
 	"moldau.dev/moldau/internal/security/ssl"
@@ -104,7 +103,7 @@ func (c *controllerAddresses) diagnose() error {
 	reported := causeUnreachable
 	var details []string
 	descending := func(a, b kafka.NodeID) int { return cmp.Compare(b, a) }
-	for _, id := range slices.SortedFunc(maps.Keys(c.outcomes), descending) {
+	for _, id := range sorts.SortedKeysFunc(c.outcomes, descending) {
 		err := c.outcomes[id]
 		cause := causeOf(err)
 		reported = min(reported, cause)

@@ -193,13 +193,16 @@ func (x *Observer) checkpoint(ctx context.Context) error {
 }
 
 // retention wraps the metadata log so that it implements the snapshot.Log interface.
-type retention struct{ *metadatalog.Log }
+type retention struct{ log *metadatalog.Log }
 
 var _ snapshot.Log = retention{}
 
+// Size implements snapshot.Log.
+func (r retention) Size() int64 { return r.log.Size() }
+
 // DeleteBefore implements snapshot.Log.
 func (r retention) DeleteBefore(_ context.Context, s snapshot.Header) error {
-	return r.Log.DeleteBefore(s.Offset)
+	return r.log.DeleteBefore(s.Offset)
 }
 
 // Close closes the connections and the log. It must not be called while Run is running.

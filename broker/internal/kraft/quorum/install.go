@@ -127,18 +127,18 @@ func decodeSnapshotID(b []byte) (snapshot.ID, error) {
 }
 
 // retention implements snapshot.Log, so that the snapshot store can delete old records from the quorum's log.
-type retention struct{ *Quorum }
+type retention struct{ quorum *Quorum }
 
 var _ snapshot.Log = retention{}
 
 // Size implements snapshot.Log.
-func (r retention) Size() int64 { return r.log.records.Size() }
+func (r retention) Size() int64 { return r.quorum.log.records.Size() }
 
 // DeleteBefore implements snapshot.Log. It first advances raft's first index, and then deletes the records. The first
 // step runs on the quorum loop, because raft checks the first index and then reads entries without holding a lock.
 func (r retention) DeleteBefore(ctx context.Context, s snapshot.Header) error {
-	if !r.runOnLoop(ctx, func() { r.log.raiseFloor(endOf(s)) }) {
+	if !r.quorum.runOnLoop(ctx, func() { r.quorum.log.raiseFloor(endOf(s)) }) {
 		return context.Canceled
 	}
-	return r.log.records.DeleteBefore(s.Offset)
+	return r.quorum.log.records.DeleteBefore(s.Offset)
 }

@@ -3,11 +3,12 @@ package quorum
 import (
 	"cmp"
 	"context"
-	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/tracker"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // leadershipTransfer is a leader's attempt to make another voter the leader. The leader runs no operations meanwhile,
@@ -71,7 +72,7 @@ func (q *Quorum) transferLeadership(done func()) {
 			alive = append(alive, candidate{id, p.Match, lastHeard})
 		}
 	})
-	slices.SortFunc(alive, func(a, b candidate) int {
+	sorts.SortFunc(alive, func(a, b candidate) int {
 		room := cmp.Compare(q.fullDisks.minPriority(nodeOf(b.id)), q.fullDisks.minPriority(nodeOf(a.id)))
 		return cmp.Or(room, cmp.Compare(a.match, b.match), a.lastHeard.Compare(b.lastHeard), cmp.Compare(a.id, b.id))
 	})

@@ -2,10 +2,10 @@ package quorum
 
 import (
 	"cmp"
-	"slices"
 	"sync"
 	"time"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -83,6 +83,6 @@ func (o *observers) list(now time.Time) []VoterStatus {
 		}
 		all = append(all, status.VoterStatus)
 	}
-	slices.SortFunc(all, func(a, b VoterStatus) int { return cmp.Compare(a.ID, b.ID) })
+	sorts.SortFunc(all, func(a, b VoterStatus) int { return cmp.Compare(a.ID, b.ID) })
 	return all
 }

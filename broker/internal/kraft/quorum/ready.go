@@ -12,6 +12,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/kraft/controller"
 	"moldau.dev/moldau/broker/internal/kraft/metadatalog"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 )
@@ -216,7 +217,7 @@ func (q *Quorum) batchOf(e *raftpb.Entry, offset kafka.Offset) (record.Batch, er
 
 // leaderChangeBatch returns the control batch with which a leader starts its epoch.
 func (q *Quorum) leaderChangeBatch(offset kafka.Offset, epoch kafka.LeaderEpoch, nowMs int64) record.Batch {
-	granted := slices.Compact(slices.Sorted(slices.Values(append(slices.Clone(q.grantedVotes), q.o.NodeID))))
+	granted := slices.Compact(sorts.Sorted(slices.Values(append(slices.Clone(q.grantedVotes), q.o.NodeID))))
 	change := record.LeaderChange{LeaderID: q.o.NodeID, Voters: q.conf.nodes(), GrantingVoters: granted}
 	return record.NewControlBatch(offset, epoch, nowMs, record.ControlRecord{
 		Type:  record.ControlLeaderChange,

@@ -3,13 +3,13 @@ package quorum
 import (
 	"cmp"
 	"context"
-	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/tracker"
 
 	"moldau.dev/moldau/broker/internal/kraft/controller"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -70,7 +70,7 @@ func (q *Quorum) status() Status {
 				})
 			}
 		}
-		slices.SortStableFunc(s.Observers, func(a, b VoterStatus) int { return cmp.Compare(a.ID, b.ID) })
+		sorts.SortStableFunc(s.Observers, func(a, b VoterStatus) int { return cmp.Compare(a.ID, b.ID) })
 	}
 	for _, v := range q.conf.voters {
 		id := raftIDOf(v)

@@ -7,6 +7,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 )
@@ -57,7 +58,7 @@ type voterSet struct {
 
 func newVoterSet(kraftVersion int16, voters []Voter, offset kafka.Offset) voterSet {
 	voters = slices.Clone(voters)
-	slices.SortFunc(voters, func(a, b Voter) int { return cmp.Compare(a.ID, b.ID) })
+	sorts.SortFunc(voters, func(a, b Voter) int { return cmp.Compare(a.ID, b.ID) })
 	return voterSet{kraftVersion: kraftVersion, voters: voters, offset: offset}
 }
 

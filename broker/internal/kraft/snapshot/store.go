@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/vfs"
 )
 
@@ -132,7 +133,7 @@ func (s *Store) list(replace func(ID) error) error {
 		h.ID = id
 		s.files = append(s.files, snapshotFile{h, size})
 	}
-	slices.SortFunc(s.files, func(a, b snapshotFile) int { return a.compare(b.ID) })
+	sorts.SortFunc(s.files, func(a, b snapshotFile) int { return a.compare(b.ID) })
 	return nil
 }
 
@@ -282,7 +283,7 @@ func (s *Store) add(id ID) error {
 	defer s.mu.Unlock()
 	s.files = slices.DeleteFunc(s.files, func(old snapshotFile) bool { return old.ID == id })
 	s.files = append(s.files, snapshotFile{h, size})
-	slices.SortFunc(s.files, func(a, b snapshotFile) int { return a.compare(b.ID) })
+	sorts.SortFunc(s.files, func(a, b snapshotFile) int { return a.compare(b.ID) })
 	return nil
 }
 

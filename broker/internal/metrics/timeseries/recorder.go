@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/group"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/extension/historytag"
 )
 
@@ -147,7 +148,7 @@ func selectGroups(all []group.Info, previous []string) (ids []string) {
 	for i, id := range previous {
 		rank[id] = len(previous) - i
 	}
-	slices.SortStableFunc(all, func(a, b group.Info) int {
+	sorts.SortStableFunc(all, func(a, b group.Info) int {
 		return cmp.Or(cmp.Compare(min(b.Members, 1), min(a.Members, 1)), cmp.Compare(rank[b.ID], rank[a.ID]))
 	})
 	offsets := 0
@@ -163,7 +164,7 @@ func selectGroups(all []group.Info, previous []string) (ids []string) {
 // add appends a sample. If the group has stopped reading a topic, add discards the earlier samples. They include that
 // topic, which a client may not be allowed to describe.
 func (g *groupHistory) add(now time.Time, lag Lag) {
-	topics := slices.Sorted(slices.Values(lag.Topics))
+	topics := sorts.Sorted(slices.Values(lag.Topics))
 	for _, topic := range g.topics {
 		if _, found := slices.BinarySearch(topics, topic); !found {
 			g.lag = nil

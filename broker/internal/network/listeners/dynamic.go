@@ -13,6 +13,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/network"
 	"moldau.dev/moldau/internal/base/backoff"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
@@ -87,7 +88,7 @@ func (d *Dynamic) Failures() []string {
 	for _, err := range d.config.Load().ListenerErrors {
 		messages = append(messages, err.Error())
 	}
-	slices.Sort(messages)
+	sorts.Sort(messages)
 	return messages
 }
 
@@ -232,7 +233,7 @@ func (d *Dynamic) start(ctx context.Context, b *config.Broker, l config.Listener
 
 func (d *Dynamic) publishSockets() {
 	var all Set
-	for _, name := range slices.Sorted(maps.Keys(d.open)) {
+	for _, name := range sorts.SortedKeys(d.open) {
 		all = append(all, d.open[name].sockets...)
 	}
 	d.sockets.Store(&all)

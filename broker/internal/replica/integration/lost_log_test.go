@@ -187,7 +187,7 @@ func TestCoordinatorLogReportsZeroHighWatermarkOnFollower(t *testing.T) {
 		tc.produce(1)
 		tc.await("the replicas to converge", tc.converged)
 		for _, b := range tc.live() {
-			got := (replica.CoordinatorLog{Manager: b.manager()}).HighWatermark(events)
+			got := (replica.CoordinatorLog{Replicas: b.manager()}).HighWatermark(events)
 			if (got > 0) != (b == tc.leader()) {
 				t.Errorf("broker %d: %d", b.id, got)
 			}

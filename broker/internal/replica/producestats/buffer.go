@@ -42,7 +42,7 @@ func (b *Buffer) Record(t *Table, principal, clientID string, n int64, now time.
 		t.Record(principal, clientID, n, now) // The buffer must not retain long strings.
 		return
 	}
-	c, from := b.cpus.Local(), source{t, principal, clientID}
+	c, from := percpu.Local(&b.cpus), source{t, principal, clientID}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.counts) == maxBuffered || now.Sub(c.since) >= flushInterval {
@@ -65,7 +65,7 @@ func (b *Buffer) Record(t *Table, principal, clientID string, n int64, now time.
 
 // Flush passes all counts to their tables.
 func (b *Buffer) Flush() {
-	for c := range b.cpus.All() {
+	for c := range percpu.All(&b.cpus) {
 		c.mu.Lock()
 		c.flushLocked()
 		c.mu.Unlock()

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -15,6 +14,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/txn"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -262,7 +262,7 @@ func formatQuotaEntity[Part kmsg.AlterClientQuotasRequestEntryEntity | kmsg.Alte
 		part := kmsg.AlterClientQuotasRequestEntryEntity(p)
 		byType[part.Type] = part.Type + "=" + valueOr(part.Name, "<default>")
 	}
-	return strings.Join(slices.Sorted(maps.Values(byType)), ",")
+	return strings.Join(sorts.Sorted(maps.Values(byType)), ",")
 }
 
 func (c changeRecorder) recordSecurity(req kmsg.Request, resp kmsg.Response) {

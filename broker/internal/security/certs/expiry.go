@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/security/ssl"
 )
 
@@ -39,7 +40,7 @@ func (k *Keyring) Certificates() (all []Certificate) {
 func CertificatesOf(listener string, stores *ssl.Context) (all []Certificate) {
 	add := func(store string, certificates []*x509.Certificate) {
 		seen := map[string]bool{}
-		for _, c := range slices.SortedStableFunc(slices.Values(certificates), func(a, b *x509.Certificate) int {
+		for _, c := range sorts.SortedStableFunc(slices.Values(certificates), func(a, b *x509.Certificate) int {
 			return b.NotAfter.Compare(a.NotAfter)
 		}) {
 			if name := ssl.Name(c.RawSubject); !seen[name] {

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker/internal/base/loglimit"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/security/ssl"
 )
@@ -68,7 +69,7 @@ type loadedStores struct {
 func Open(b *config.Broker, logger *slog.Logger) (*Keyring, error) {
 	k := &Keyring{logger: logger, reloaded: make(chan struct{}, 1), config: b}
 	var all []*listener
-	for _, name := range slices.Sorted(maps.Keys(b.ListenerProtocols)) {
+	for _, name := range sorts.SortedKeys(b.ListenerProtocols) {
 		l := &listener{
 			name:   name,
 			served: slices.ContainsFunc(b.Listeners, func(l config.Listener) bool { return l.Name == name }),

@@ -2,7 +2,6 @@ package sharestate
 
 import (
 	"cmp"
-	"maps"
 	"math"
 	"slices"
 	"time"
@@ -12,6 +11,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -262,7 +262,7 @@ func (*Shard) Unloaded(time.Time, error) {}
 
 // keys returns the keys sorted by snapshot offset, so that runs are reproducible.
 func (s *Shard) keys() []Key {
-	return slices.SortedFunc(maps.Keys(s.states), func(a, b Key) int {
+	return sorts.SortedKeysFunc(s.states, func(a, b Key) int {
 		return cmp.Compare(s.states[a].snapshotAt, s.states[b].snapshotAt)
 	})
 }

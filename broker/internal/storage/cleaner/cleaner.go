@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"slices"
 	"sync"
 	"time"
 
@@ -15,6 +14,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/storage/compaction"
 	"moldau.dev/moldau/internal/base/admission"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -191,7 +191,7 @@ func (c *Cleaner) scan() (due []candidate) {
 		}
 	}
 	maps.DeleteFunc(c.lastRolled, func(l *storage.Log, _ time.Time) bool { return !compacted[l] })
-	slices.SortFunc(due, func(a, b candidate) int {
+	sorts.SortFunc(due, func(a, b candidate) int {
 		return cmp.Or(cmp.Compare(b.DelayMs, a.DelayMs), cmp.Compare(b.DirtyRatio(), a.DirtyRatio()),
 			a.log.TopicPartition().Compare(b.log.TopicPartition()))
 	})

@@ -2,8 +2,8 @@ package producerstate
 
 import (
 	"cmp"
-	"slices"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -57,6 +57,6 @@ func (m *Manager) SnapshotEntries() []SnapshotEntry {
 	for id, p := range m.producers {
 		entries = append(entries, snapshotEntryOf(id, p))
 	}
-	slices.SortFunc(entries, func(a, b SnapshotEntry) int { return cmp.Compare(a.ProducerID, b.ProducerID) })
+	sorts.SortFunc(entries, func(a, b SnapshotEntry) int { return cmp.Compare(a.ProducerID, b.ProducerID) })
 	return entries
 }

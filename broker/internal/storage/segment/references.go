@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka/record"
 )
@@ -194,7 +195,7 @@ func (s *ObjectSet) Add(id record.ObjectID) {
 // Union returns the set of the objects that are in any of the given sets.
 func Union(sets ...ObjectSet) (union ObjectSet) {
 	all := slices.Concat(sets...)
-	slices.SortFunc(all, func(a, b ObjectRange) int {
+	sorts.SortFunc(all, func(a, b ObjectRange) int {
 		return cmp.Or(compareWriters(a.Writer, b.Writer), cmp.Compare(a.First, b.First))
 	})
 	for _, r := range all {

@@ -4,12 +4,11 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"maps"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/objstore"
@@ -90,7 +89,7 @@ func locate(url, class string, plugin map[string]string) (location objstore.Loca
 
 // checkFilesSettings returns an error if a setting asks for something that the layout of LocalTieredStorage lacks.
 func checkFilesSettings(dir string, plugin map[string]string) error {
-	for _, key := range slices.Sorted(maps.Keys(plugin)) {
+	for _, key := range sorts.SortedKeys(plugin) {
 		value, hint := plugin[key], ""
 		switch {
 		case value == "":

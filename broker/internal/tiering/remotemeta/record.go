@@ -5,12 +5,12 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/broker/internal/base/flex"
 	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension"
 )
@@ -131,7 +131,7 @@ func (s *Segment) code(c *flex.Codec, extra *Extra) {
 		return
 	}
 	// Kafka writes the epochs in the order of a hash map, and includes epochs without records.
-	slices.SortFunc(epochs, func(a, b leaderepoch.Entry) int { return cmp.Compare(a.Epoch, b.Epoch) })
+	sorts.SortFunc(epochs, func(a, b leaderepoch.Entry) int { return cmp.Compare(a.Epoch, b.Epoch) })
 	epochs = leaderepoch.Between(epochs, s.Start, s.End)
 	s.FirstEpoch = epochs[0].Epoch
 	if len(epochs) > 1 {

@@ -4,12 +4,12 @@ import (
 	"iter"
 	"log/slog"
 	"maps"
-	"slices"
 	"time"
 
 	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -242,6 +242,6 @@ func (s *Shard) matchingIDs(matches func(*Transaction) bool) (ids []string) {
 			ids = append(ids, id)
 		}
 	}
-	slices.Sort(ids)
+	sorts.Sort(ids)
 	return ids
 }

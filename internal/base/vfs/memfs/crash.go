@@ -4,6 +4,8 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // sectorSize is the unit of atomic disk writes, in bytes. Blocks tear only at sector boundaries.
@@ -88,7 +90,7 @@ func (c *crash) copy(n *node) *node {
 	if names == nil {
 		names = n.syncedNames
 	}
-	for _, name := range slices.Sorted(maps.Keys(names)) {
+	for _, name := range sorts.SortedKeys(names) {
 		child := c.copy(names[name])
 		child.links++
 		clone.names[name] = child

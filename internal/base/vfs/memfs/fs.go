@@ -3,17 +3,16 @@ package memfs
 import (
 	"io"
 	"io/fs"
-	"maps"
 	"math"
 	"os"
 	"path"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"syscall"
 	"time"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/vfs"
 )
 
@@ -211,7 +210,7 @@ func (f *FS) RemoveAll(name string) error {
 
 func (f *FS) removeTree(dir *node, base string) {
 	n := dir.names[base]
-	for _, name := range slices.Sorted(maps.Keys(n.names)) {
+	for _, name := range sorts.SortedKeys(n.names) {
 		f.removeTree(n, name)
 	}
 	f.apply(&change{edits: []edit{{dir: dir, name: base, from: n}}})
@@ -320,7 +319,7 @@ func (f *FS) ReadDir(name string) ([]fs.DirEntry, error) {
 		return nil, pathError("open", name, err)
 	}
 	entries := make([]fs.DirEntry, 0, len(dir.names))
-	for _, base := range slices.Sorted(maps.Keys(dir.names)) {
+	for _, base := range sorts.SortedKeys(dir.names) {
 		entries = append(entries, fs.FileInfoToDirEntry(newInfo(base, dir.names[base])))
 	}
 	return entries, nil

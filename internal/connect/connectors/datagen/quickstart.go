@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // quickstart is a built-in schema. Its names and types are those of Confluent's connector, but its data is not.
@@ -16,7 +18,7 @@ func findQuickstart(name string) (quickstart, error) {
 		return q, nil
 	}
 	return quickstart{}, fmt.Errorf("%q is not built in. Use one of %s, or put its Avro schema in schema.string", name,
-		strings.Join(slices.Sorted(maps.Keys(all)), ", "))
+		strings.Join(sorts.SortedKeys(all), ", "))
 }
 
 // record returns the JSON of an Avro record. fields alternates between names and types.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 const overridesKey, addedTablesKey = "snapshot.select.statement.overrides", "moldau.snapshot.added.tables"
@@ -193,7 +194,7 @@ func (c *Config) SnapshotOrder(captured []TableID) ([]TableID, error) {
 			return nil, err
 		}
 	}
-	slices.SortFunc(ids, func(a, b TableID) int {
+	sorts.SortFunc(ids, func(a, b TableID) int {
 		return cmp.Or(cmp.Compare(ranks[a], ranks[b]), cmp.Compare(a.String(), b.String()))
 	})
 	return ids, nil
@@ -244,7 +245,7 @@ func (c *Config) CheckTopics(tables []TableID) error {
 			names = append(names, id.String())
 		}
 	}
-	slices.Sort(names)
+	sorts.Sort(names)
 	return connect.Invalidf("table.include.list", "the tables %s and %s have the same topic %s, so their rows would "+
 		"overwrite each other. Rename one, or capture it with another connector", names[0], names[1], shared)
 }

@@ -9,7 +9,6 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"errors"
-	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -17,6 +16,7 @@ import (
 	"unicode/utf16"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // columnRule masks, truncates or annotates columns. Only the first rule that matches a column applies to it.
@@ -38,7 +38,7 @@ func parseColumnRules(settings *connect.Config) (rules []columnRule, _ error) {
 		parse  func(rest string) (columnMapper, error)
 	}{{"column.truncate.to.", parseTruncation}, {"column.mask.with.", parseMask}, {"column.mask.hash.", parseHash}} {
 		lists := settings.WithPrefix(family.prefix)
-		for _, rest := range slices.Sorted(maps.Keys(lists)) {
+		for _, rest := range sorts.SortedKeys(lists) {
 			mapper, err := family.parse(rest)
 			if err != nil {
 				errs = append(errs, &connect.SettingError{Name: family.prefix + rest, Err: err})

@@ -86,7 +86,7 @@ func (t *signalTopic) read(ctx context.Context) (err error) {
 		return err
 	}
 	if t.client == nil {
-		if t.client, err = t.task.Cluster.NewPrivilegedClient(); err != nil {
+		if t.client, err = connect.NewPrivilegedClient(t.task.Cluster); err != nil {
 			return err
 		}
 	}

@@ -5,8 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -14,6 +12,7 @@ import (
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/connect/connectors/debezium/incremental"
 )
 
@@ -297,7 +296,7 @@ func (s *Snapshots[T]) AddOffsets(batch *connect.Batch) {
 		batch.Offsets = append(batch.Offsets, o)
 	}
 	header, tables := s.scheduler.TakeChanges()
-	for _, name := range slices.Sorted(maps.Keys(tables)) {
+	for _, name := range sorts.SortedKeys(tables) {
 		add(map[string]any{planField: s.options.Name, tableField: name}, tables[name])
 	}
 	add(map[string]any{planField: s.options.Name}, storedHeader{header, s.channels})

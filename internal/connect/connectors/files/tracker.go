@@ -14,6 +14,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // copyWait is how long a new file that repeats the start of another file is taken for the copy of an ongoing rotation.
@@ -154,7 +155,7 @@ func (t *tracker) list(patterns ...string) (entries []entry, _ error) {
 			}
 		}
 	}
-	slices.SortStableFunc(entries, func(a, b entry) int { return a.info.ModTime().Compare(b.info.ModTime()) })
+	sorts.SortStableFunc(entries, func(a, b entry) int { return a.info.ModTime().Compare(b.info.ModTime()) })
 	return entries, nil
 }
 
@@ -353,7 +354,7 @@ func (t *tracker) open(name string) *logFile {
 
 // attach moves a cursor from the list to the file, if one is suitable. It chooses the one that has read the most.
 func attach(f *logFile, cursors *[]cursor, isSuitable func(*cursor) (bool, error)) (bool, error) {
-	slices.SortFunc(*cursors, func(a, b cursor) int { return cmp.Compare(b.position, a.position) })
+	sorts.SortFunc(*cursors, func(a, b cursor) int { return cmp.Compare(b.position, a.position) })
 	for i, c := range *cursors {
 		if ok, err := isSuitable(&c); err != nil {
 			return false, err

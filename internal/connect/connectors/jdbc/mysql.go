@@ -6,14 +6,13 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/go-sql-driver/mysql"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // mySQL implements database for MySQL and MariaDB.
@@ -89,7 +88,7 @@ func mySQLTLSMode(u *jdbcURL) tlsMode {
 		// These are the names in MariaDB's driver.
 		"disable": tlsDisable, "trust": tlsRequire, "verify-ca": tlsVerifyCA, "verify-full": tlsVerifyFull,
 	}
-	mode := modes[u.take("sslMode", slices.Sorted(maps.Keys(modes))...)]
+	mode := modes[u.take("sslMode", sorts.SortedKeys(modes)...)]
 	use, require, verify := u.takeBool("useSSL"), u.takeBool("requireSSL"), u.takeBool("verifyServerCertificate")
 	trustsAll := u.takeBool("trustServerCertificate") == "true"
 	switch {

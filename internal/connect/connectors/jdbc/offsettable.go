@@ -5,11 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // offsetTable makes a sink exactly-once. It has one row for each connector and Kafka partition, with the offset of the
@@ -217,7 +217,7 @@ func (t *offsetTable) describeLoss(ctx context.Context, partitions map[connect.T
 			losses = append(losses, fmt.Sprintf("%s is at offset %d instead of %d", tp, stored.End(), p.written.End()))
 		}
 	}
-	slices.Sort(losses)
+	sorts.Sort(losses)
 	return fmt.Errorf("%w: %s", errFenced, strings.Join(losses, ", "))
 }
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // maxPlans limits the cache of plans.
@@ -125,7 +126,7 @@ func (s *sink) columnsOf(key planKey) ([]column, error) {
 	}
 	if s.vendor != debezium && s.keyMode != keyKafka {
 		position := func(c column) uint { return uint(indexOf(fields, c.name)) } // Missing fields come last.
-		slices.SortStableFunc(columns, func(a, b column) int { return cmp.Compare(position(a), position(b)) })
+		sorts.SortStableFunc(columns, func(a, b column) int { return cmp.Compare(position(a), position(b)) })
 	}
 	for i := range columns {
 		c := &columns[i]

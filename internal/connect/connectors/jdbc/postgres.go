@@ -8,7 +8,6 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
 	"slices"
 	"strconv"
@@ -19,6 +18,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // postgres implements database for PostgreSQL. It exchanges all values as text, and lets the server infer their types.
@@ -58,7 +58,7 @@ func newPostgres(u *jdbcURL, files connect.Files) (database, error) {
 	}
 	config, err := pgconn.ParseConfig(
 		fmt.Sprintf("%s target_session_attrs=%s channel_binding=%s", isolatedPostgresConfig,
-			target[u.take("targetServerType", slices.Sorted(maps.Keys(target))[1:]...)],
+			target[u.take("targetServerType", sorts.SortedKeys(target)[1:]...)],
 			cmp.Or(u.take("channelBinding", "disable", "prefer", "require"), "prefer")),
 	)
 	if err != nil {

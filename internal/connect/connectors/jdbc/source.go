@@ -11,6 +11,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // source reads its inputs in turn, each to the end of its query.
@@ -193,7 +194,7 @@ func (s *source) listTables(ctx context.Context) ([]tableName, error) {
 		alert = "No table matches the settings. Check the lists of tables, table.types and the user's privileges."
 	}
 	s.task.Monitor.SetAlert("no_tables", alert)
-	return slices.SortedFunc(
+	return sorts.SortedFunc(
 		maps.Values(byName),
 		func(a, b tableName) int { return strings.Compare(a.name, b.name) },
 	), nil

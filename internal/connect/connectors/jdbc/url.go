@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"maps"
 	"net/url"
 	"regexp"
 	"slices"
@@ -14,6 +13,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/security/ssl"
 )
@@ -134,7 +134,7 @@ func (u *jdbcURL) finish(harmless string) error {
 	return errors.Join(
 		u.err,
 		fmt.Errorf("these parameters are not supported: %s. Remove them, or run the connector on a "+
-			"Java worker", strings.Join(slices.Sorted(maps.Keys(u.parameters)), ", ")),
+			"Java worker", strings.Join(sorts.SortedKeys(u.parameters), ", ")),
 	)
 }
 

@@ -64,7 +64,7 @@ func (c *cluster) properties(role string) map[string]string {
 // newClient returns a client that is closed with the cluster.
 func (c *cluster) newClient(role string, opts ...kgo.Opt) (cl *kgo.Client, err error) {
 	if c.worker != nil {
-		cl, err = c.worker.NewPrivilegedClient(opts...)
+		cl, err = connect.NewPrivilegedClient(c.worker, opts...)
 	} else {
 		var own []kgo.Opt
 		if own, err = properties.Options(c.properties(role), properties.Access{Files: c.config.Files}); err == nil {

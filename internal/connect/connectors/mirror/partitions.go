@@ -5,13 +5,13 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/fetch"
 )
@@ -235,7 +235,7 @@ func (s *source) reportLocked() {
 			"it, set "+appendKey+"=true. Delete the topic only if it is an old copy whose records the source has")
 		delete(stopped, copyNotEmpty)
 	}
-	for _, reason := range slices.Sorted(maps.Keys(stopped)) {
+	for _, reason := range sorts.SortedKeys(stopped) {
 		describe(reason)
 	}
 	if len(stopped) > 0 {
@@ -249,7 +249,7 @@ func (s *source) reportLocked() {
 // abbreviate sorts names, and lists the first few.
 func abbreviate(names []string) string {
 	const limit = 5
-	slices.Sort(names)
+	sorts.Sort(names)
 	if len(names) > limit {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), len(names)-limit)
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // maxEpochs limits the leader epochs that the offset of a partition remembers.
@@ -61,7 +62,7 @@ func (p *progress) advance(offset int64, epoch int32) (isNew bool) {
 		}
 	}
 	p.epochs = append(p.epochs[max(len(p.epochs)+1-maxEpochs, 0):], epochEnd{epoch, p.next})
-	slices.SortFunc(p.epochs, func(a, b epochEnd) int { return cmp.Compare(a.Epoch, b.Epoch) })
+	sorts.SortFunc(p.epochs, func(a, b epochEnd) int { return cmp.Compare(a.Epoch, b.Epoch) })
 	return isNew
 }
 

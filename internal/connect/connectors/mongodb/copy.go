@@ -12,6 +12,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // namespace is a collection with its database.
@@ -131,7 +132,7 @@ func (s *source) listNamespaces(ctx context.Context) (namespaces []namespace, _ 
 				return nil, err
 			}
 		}
-		for _, collection := range slices.Sorted(slices.Values(collections)) {
+		for _, collection := range sorts.Sorted(slices.Values(collections)) {
 			if n := (namespace{database, collection}); s.isCopied(n) {
 				namespaces = append(namespaces, n)
 			}

@@ -7,7 +7,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -17,6 +16,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo/readconcern"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/connect/connectors/debezium"
 	"moldau.dev/moldau/internal/connect/connectors/debezium/incremental"
 )
@@ -175,7 +175,7 @@ func (r *chunkReader) listFacts(ctx context.Context) (facts []incremental.Fact, 
 			}
 		}
 	}
-	slices.SortFunc(facts, func(a, b incremental.Fact) int { return strings.Compare(a.Name, b.Name) })
+	sorts.SortFunc(facts, func(a, b incremental.Fact) int { return strings.Compare(a.Name, b.Name) })
 	return facts, nil
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/saferegexp"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/connect/connectors/debezium"
 	"moldau.dev/moldau/internal/schema/values"
 )
@@ -119,7 +120,7 @@ func (s *source) Open(ctx context.Context, task *connect.SourceTask) error {
 }
 
 func (s *source) partitionName() string {
-	name := s.scheme + strings.Join(slices.Sorted(strings.SplitSeq(s.hosts, ",")), ",") + "/" + s.database
+	name := s.scheme + strings.Join(sorts.Sorted(strings.SplitSeq(s.hosts, ",")), ",") + "/" + s.database
 	if s.collection != "" {
 		name += "." + s.collection
 	}

@@ -3,7 +3,6 @@ package mysql
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -11,6 +10,7 @@ import (
 	protocol "github.com/go-mysql-org/go-mysql/mysql"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/connect/connectors/debezium"
 	"moldau.dev/moldau/internal/connect/connectors/mysql/ddl"
 )
@@ -236,7 +236,7 @@ func (s *session) readDefinitions(catalog *ddl.Catalog) (d definitions, _ error)
 			return d, err
 		}
 	}
-	for _, database := range slices.Sorted(maps.Keys(options)) {
+	for _, database := range sorts.SortedKeys(options) {
 		if !isSystemDatabase(database) {
 			apply(&d.ofEmptyDatabases, database, "CREATE DATABASE "+ddl.Quote(database)+options[database])
 		}

@@ -145,7 +145,7 @@ func openTopicHistory(ctx context.Context, settings *connect.Config, cluster con
 	h := &topicHistory{topic: settings.String(historyTopicKey)}
 	options := []kgo.Opt{kgo.DefaultProduceTopic(h.topic), kgo.RecordPartitioner(kgo.ManualPartitioner())}
 	var err error
-	if h.client, err = cluster.NewPrivilegedClient(options...); err != nil {
+	if h.client, err = connect.NewPrivilegedClient(cluster, options...); err != nil {
 		return nil, err
 	}
 	authorize := func(operation kmsg.ACLOperation) error {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/connect/connectors/debezium"
 	"moldau.dev/moldau/internal/connect/connectors/debezium/incremental"
 	"moldau.dev/moldau/internal/connect/connectors/mysql/ddl"
@@ -82,7 +83,7 @@ func (s *session) affectedBy(changes []ddl.Change) (names []ddl.Name, isPartial 
 	} else {
 		names = slices.AppendSeq(slices.Collect(maps.Keys(s.surveyed)), maps.Keys(s.catalog.Tables))
 	}
-	slices.SortFunc(names, func(a, b ddl.Name) int {
+	sorts.SortFunc(names, func(a, b ddl.Name) int {
 		return cmp.Or(cmp.Compare(a.Database, b.Database), cmp.Compare(a.Table, b.Table))
 	})
 	return slices.Compact(names), isPartial
@@ -168,7 +169,7 @@ func (s *stream) observe(changes []ddl.Change) error {
 	if len(s.undefined) > 0 {
 		alert = fmt.Sprintf("The schema history has no definition of %s, so there is no snapshot, and the first "+
 			"change fails the task. If the connector has caught up, reset the offsets to take a new snapshot.",
-			debezium.ListNames(slices.Sorted(maps.Values(s.undefined))))
+			debezium.ListNames(sorts.Sorted(maps.Values(s.undefined))))
 	}
 	s.task.Monitor.SetAlert("tables_undefined", alert)
 	return nil

@@ -3,13 +3,13 @@ package mysql
 import (
 	"encoding/json"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/go-mysql-org/go-mysql/replication"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/connect/connectors/debezium/incremental"
 )
 
@@ -129,6 +129,6 @@ func (s *stream) prepareXA(event *replication.BinlogEvent) {
 	body, ok := event.Event.(*replication.GenericEvent)
 	isOnePhase := ok && len(body.Data) > 0 && body.Data[0] != 0
 	if s.tx.xa != nil && !isOnePhase && len(s.prepared) < maxPreparedXA {
-		s.prepared[s.tx.xa.id] = slices.Sorted(maps.Keys(s.tx.xa.tables))
+		s.prepared[s.tx.xa.id] = sorts.SortedKeys(s.tx.xa.tables)
 	}
 }

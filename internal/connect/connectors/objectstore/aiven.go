@@ -9,6 +9,7 @@ import (
 	"github.com/klauspost/compress/gzip"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/connect/connectors/declare"
 	"moldau.dev/moldau/internal/objstore"
 	"moldau.dev/moldau/internal/schema/javatime"
@@ -155,7 +156,7 @@ func aivenOutput(config *connect.Config) (out output, _ error) {
 		return out, connect.Invalidf("format.output.fields", "name at least one field, and exactly one if "+
 			"format.output.envelope is false")
 	}
-	if len(slices.Compact(slices.Sorted(slices.Values(e.fields)))) < len(e.fields) {
+	if len(slices.Compact(sorts.Sorted(slices.Values(e.fields)))) < len(e.fields) {
 		return out, connect.Invalidf("format.output.fields", "name each field only once")
 	}
 	codec := config.String("file.compression.type")

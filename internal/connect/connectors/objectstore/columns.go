@@ -13,6 +13,7 @@ import (
 	"github.com/parquet-go/parquet-go"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/schema/avrodata"
 	"moldau.dev/moldau/internal/schema/values"
 )
@@ -116,7 +117,7 @@ func (t *table) buildStruct(c *column) (_ parquet.Node, err error) {
 		return nil, errors.New("a struct has no fields, or two fields with the same name")
 	}
 	fields := group.Fields()
-	slices.SortFunc(fields, func(a, b parquet.Field) int {
+	sorts.SortFunc(fields, func(a, b parquet.Field) int {
 		return c.schema.FieldIndex(a.Name()) - c.schema.FieldIndex(b.Name())
 	})
 	return orderedGroup{group, fields}, nil

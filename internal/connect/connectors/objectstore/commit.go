@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/objstore"
 )
 
@@ -140,7 +141,7 @@ func (s *sink) existingKeys(ctx context.Context, uploads []*upload) (keys []stri
 			keys = append(keys, u.key)
 		}
 	}
-	slices.Sort(keys)
+	sorts.Sort(keys)
 	return keys, err
 }
 

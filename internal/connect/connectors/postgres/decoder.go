@@ -3,7 +3,6 @@ package postgres
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"time"
@@ -11,6 +10,7 @@ import (
 	"github.com/jackc/pglogrepl"
 
 	"moldau.dev/moldau/connect"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/connect/connectors/debezium"
 )
 
@@ -225,8 +225,8 @@ func (d *decoder) describe(ctx context.Context, m *pglogrepl.RelationMessage) er
 		}
 	}
 	// If the table or its key has changed since then, the message knows the primary key better than the catalog does.
-	if m.ReplicaIdentity == 'd' && len(identity) > 0 && !slices.Equal(slices.Sorted(slices.Values(key)),
-		slices.Sorted(slices.Values(identity))) {
+	if m.ReplicaIdentity == 'd' && len(identity) > 0 && !slices.Equal(sorts.Sorted(slices.Values(key)),
+		sorts.Sorted(slices.Values(identity))) {
 		key = identity
 	}
 	t, err := d.newTable(ctx, d.db, id, columns, key)
@@ -258,7 +258,7 @@ func (d *decoder) checkDeleteKeys(r *relation) {
 	if len(d.wrongKeys) > 0 {
 		alert = fmt.Sprintf("The delete events of %s have wrong keys, because the replica identity lacks a column of "+
 			"the key. Run ALTER TABLE name REPLICA IDENTITY FULL. The next change of the table clears this alert.",
-			debezium.ListNames(slices.Sorted(maps.Keys(d.wrongKeys))))
+			debezium.ListNames(sorts.SortedKeys(d.wrongKeys)))
 	}
 	d.task.Monitor.SetAlert("wrong_delete_keys", alert)
 }

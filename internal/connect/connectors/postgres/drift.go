@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pglogrepl"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/connect/connectors/debezium"
 	"moldau.dev/moldau/internal/connect/connectors/debezium/incremental"
 )
@@ -308,6 +309,6 @@ func columnNames(m *pglogrepl.RelationMessage) (names []string) {
 	for _, column := range m.Columns {
 		names = append(names, column.Name)
 	}
-	slices.Sort(names)
+	sorts.Sort(names)
 	return names
 }

@@ -35,29 +35,38 @@ type Method[Args, Result any] struct {
 
 // NewRequest returns the request that calls the method.
 func (m Method[Args, Result]) NewRequest(args Args) *kmsg.DescribeClusterRequest {
+	return newRequest(m.Name, args)
+}
+
+func newRequest(method string, args any) *kmsg.DescribeClusterRequest {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.Version = req.MaxVersion()
 	extension.PutJSON(&req.UnknownTags, extension.StoreTag, struct {
 		Method string `json:"method"`
-		Args   Args   `json:"args"`
-	}{m.Name, args})
+		Args   any    `json:"args"`
+	}{method, args})
 	return req
 }
 
 // ResultOf returns the result in the response to a request from NewRequest. It returns a *kafka.Error if the call
 // failed, and ErrUnsupported if the broker does not know the method.
 func (m Method[Args, Result]) ResultOf(response kmsg.Response) (result Result, err error) {
+	err = decodeResult(m.Name, response, &result)
+	return result, err
+}
+
+func decodeResult(method string, response kmsg.Response, result any) error {
 	resp, ok := response.(*kmsg.DescribeClusterResponse)
 	if !ok {
-		return result, fmt.Errorf("call %s: unexpected response of type %T", m.Name, response)
+		return fmt.Errorf("call %s: unexpected response of type %T", method, response)
 	}
 	if err := kafka.ResponseError(resp.ErrorCode, resp.ErrorMessage); err != nil {
-		return result, err
+		return err
 	}
-	if result, ok = extension.GetJSON[Result](&resp.UnknownTags, extension.StoreTag, math.MaxInt); !ok {
-		return result, ErrUnsupported
+	if !extension.DecodeJSON(&resp.UnknownTags, extension.StoreTag, math.MaxInt, result) {
+		return ErrUnsupported
 	}
-	return result, nil
+	return nil
 }
 
 // Call is a call as a broker receives it.

@@ -2,13 +2,12 @@ package storetag
 
 import (
 	"cmp"
-	"maps"
 	"math"
-	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/extension"
 )
 
@@ -86,7 +85,7 @@ func Merge(topics []TopicStatus) []TopicStatus {
 		sums[t.Topic] = t
 	}
 	merged := make([]TopicStatus, 0, len(sums))
-	for _, name := range slices.Sorted(maps.Keys(sums)) {
+	for _, name := range sorts.SortedKeys(sums) {
 		merged = append(merged, sums[name])
 	}
 	return merged

@@ -10,6 +10,7 @@ import (
 
 	"moldau.dev/moldau/connect"
 	"moldau.dev/moldau/internal/base/jdk"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/schema"
 	"moldau.dev/moldau/internal/schema/jsontree"
 	"moldau.dev/moldau/internal/schema/row"
@@ -219,6 +220,6 @@ func sortByIndex(properties []schema.JSONNode) []schema.JSONNode {
 		n, _ := strconv.Atoi(property.Get("connect.index").JSON())
 		return n
 	}
-	slices.SortStableFunc(properties, func(a, b schema.JSONNode) int { return cmp.Compare(index(a), index(b)) })
+	sorts.SortStableFunc(properties, func(a, b schema.JSONNode) int { return cmp.Compare(index(a), index(b)) })
 	return properties
 }

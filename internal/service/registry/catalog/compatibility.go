@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/schema"
 )
 
@@ -75,7 +76,7 @@ func (c *candidate) checkReservedFields(earlier []*Version) []string {
 		return nil
 	}
 	names := func(m *Metadata) []string {
-		return slices.Sorted(strings.FieldsSeq(strings.ReplaceAll(m.Property(reservedProperty), ",", " ")))
+		return sorts.Sorted(strings.FieldsSeq(strings.ReplaceAll(m.Property(reservedProperty), ",", " ")))
 	}
 	reserved := names(c.merged.Metadata)
 	if i := slices.IndexFunc(reserved, c.parsed.HasField); i >= 0 {

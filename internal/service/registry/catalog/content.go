@@ -10,6 +10,7 @@ import (
 	"strings"
 	"unicode"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/schema"
 )
 
@@ -80,7 +81,7 @@ func (c Content) guid() schema.GUID {
 		}
 	}
 	addMap := func(m map[string]string) {
-		for _, k := range slices.Sorted(maps.Keys(m)) {
+		for _, k := range sorts.SortedKeys(m) {
 			add(k, m[k])
 		}
 	}
@@ -90,7 +91,7 @@ func (c Content) guid() schema.GUID {
 	}
 	if m := c.Metadata; m != nil {
 		add("\x01")
-		for _, path := range slices.Sorted(maps.Keys(m.Tags)) {
+		for _, path := range sorts.SortedKeys(m.Tags) {
 			add(path)
 			add(m.Tags[path]...)
 		}
@@ -135,7 +136,7 @@ func (m *Metadata) withVersion(version string) *Metadata {
 }
 
 func sortedSet(lists ...[]string) []string {
-	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(lists...))))
+	return slices.Compact(sorts.Sorted(slices.Values(slices.Concat(lists...))))
 }
 
 // mergeMetadata returns new metadata in which later layers take precedence. It returns nil if all layers are nil.

@@ -2,9 +2,9 @@ package catalog
 
 import (
 	"iter"
-	"maps"
 	"slices"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/schema"
 )
 
@@ -32,13 +32,13 @@ func (s *State) Subjects(prefix Subject, f Filter) (subjects []Subject) {
 			subjects = append(subjects, subject)
 		}
 	}
-	slices.Sort(subjects)
+	sorts.Sort(subjects)
 	return subjects
 }
 
 // Contexts returns the sorted names of all contexts. The default context is first.
 func (s *State) Contexts() []string {
-	return slices.Compact(append([]string{DefaultContext}, slices.Sorted(maps.Keys(s.contexts))...))
+	return slices.Compact(append([]string{DefaultContext}, sorts.SortedKeys(s.contexts)...))
 }
 
 // Locate returns subject if it exists. If an unqualified subject does not exist in the default context, Locate returns

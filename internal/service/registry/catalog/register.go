@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/schema"
 )
 
@@ -71,7 +72,7 @@ func (v *View) prepare(subject Subject, p Proposal, f Filter) (*candidate, error
 	c.submitted.Schema = c.parsed.Text()
 	if (p.Normalize || isTrue(c.config.Normalize)) && v.Mode(subject) != Import {
 		c.submitted.Schema = c.parsed.Normalized()
-		slices.SortStableFunc(c.submitted.References, func(a, b Reference) int {
+		sorts.SortStableFunc(c.submitted.References, func(a, b Reference) int {
 			return cmp.Or(cmp.Compare(a.Subject, b.Subject), cmp.Compare(a.Version, b.Version))
 		})
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/internal/base/jackson"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/schema"
 )
 
@@ -94,7 +95,7 @@ func (s *State) Unalias(subject Subject) Subject {
 // Aliases returns the sorted alias names of each subject. It includes only aliases whose names start with prefix.
 func (s *State) Aliases(prefix Subject) map[Subject][]Subject {
 	aliases := map[Subject][]Subject{}
-	for _, alias := range slices.Sorted(maps.Keys(s.configs)) {
+	for _, alias := range sorts.SortedKeys(s.configs) {
 		if subject := s.Unalias(alias); subject != alias && alias.hasPrefix(prefix) {
 			aliases[subject] = append(aliases[subject], alias)
 		}
@@ -223,7 +224,7 @@ func (v *View) DeleteMode(subject Subject) (Mode, error) {
 
 // DeleteModes removes the modes of a context and of all its subjects. It returns the previous mode of the context.
 func (v *View) DeleteModes(context Subject) Mode {
-	for _, subject := range slices.Sorted(maps.Keys(v.modes)) {
+	for _, subject := range sorts.SortedKeys(v.modes) {
 		if context.covers(subject) {
 			v.unset(modeKey, subject)
 		}

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"moldau.dev/moldau/internal/base/jackson"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/schema"
 )
 
@@ -253,7 +254,7 @@ func (s *State) versionsInScope(scope Subject) (versions []*Version) {
 	if scope.Name() != "" {
 		return s.subjects[scope]
 	}
-	for _, subject := range slices.Sorted(maps.Keys(s.subjects)) {
+	for _, subject := range sorts.SortedKeys(s.subjects) {
 		if scope.covers(subject) {
 			versions = append(versions, s.subjects[subject]...)
 		}

@@ -1,8 +1,7 @@
 package catalog
 
 import (
-	"slices"
-
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/schema"
 )
 
@@ -47,7 +46,7 @@ func (v *View) Records() []Record {
 			orphans = append(orphans, encodings...)
 		}
 	}
-	slices.Sort(orphans)
+	sorts.Sort(orphans)
 	var first []Record
 	if v.deletesHighestID || len(orphans) > 0 {
 		first = append(first, Record{Key: []byte(highestIDsKey), Value: marshal(value{HighestIDs: v.highestIDs})})

@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/extension/usertag"
 	"moldau.dev/moldau/internal/sql/catalog"
 	"moldau.dev/moldau/internal/sql/types"
@@ -171,7 +172,7 @@ func apply[T any](objects map[string]*T, name string, value []byte, isValid func
 // Sorted returns the objects of one of the maps of a State in the order of their names.
 func Sorted[T any](objects map[string]*T) []*T {
 	sorted := make([]*T, 0, len(objects))
-	for _, name := range slices.Sorted(maps.Keys(objects)) {
+	for _, name := range sorts.SortedKeys(objects) {
 		sorted = append(sorted, objects[name])
 	}
 	return sorted

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 const (
@@ -147,7 +149,7 @@ func NewPlan(header Header, tables map[string]Table) *Plan {
 			p.queue = append(p.queue, name)
 		}
 	}
-	slices.SortFunc(p.queue, func(a, b string) int { return cmp.Compare(tables[a].Turn, tables[b].Turn) })
+	sorts.SortFunc(p.queue, func(a, b string) int { return cmp.Compare(tables[a].Turn, tables[b].Turn) })
 	return p
 }
 
@@ -269,7 +271,7 @@ func (p *Plan) putAbsent(name string) {
 
 func (p *Plan) forgetAbsent() {
 	absent := p.names(func(e *entry) bool { return e.Identity == "" })
-	slices.SortFunc(absent, func(a, b string) int {
+	sorts.SortFunc(absent, func(a, b string) int {
 		return cmp.Compare(p.tables[a].AbsentSince, p.tables[b].AbsentSince)
 	})
 	for _, name := range absent[:max(0, len(absent)-maxAbsent)] {
@@ -355,7 +357,7 @@ func (p *Plan) Failures() (names []string, first string) {
 	if len(names) == 0 {
 		return nil, ""
 	}
-	slices.Sort(names)
+	sorts.Sort(names)
 	return names, p.tables[names[0]].failure.Error()
 }
 
@@ -382,7 +384,7 @@ func (p *Plan) names(selects func(*entry) bool) (names []string) {
 			names = append(names, name)
 		}
 	}
-	slices.Sort(names)
+	sorts.Sort(names)
 	return names
 }
 
