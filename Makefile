@@ -63,7 +63,8 @@ run: build ### build Moldau and start a node; ARGS holds further arguments of 'm
 	@exec ./moldau start $(ARGS)
 
 build: ### build the static binary bin/moldau
-	@echo Building bin/moldau
+	@echo 'Building bin/moldau'
+	@[ -e bin/moldau ] || echo 'The first build compiles about 1,150 packages, and takes 2 to 5 minutes on two cores.'
 	@$(LESS_GC) sh tools/build.sh ./cmd/moldau -ldflags '$(LINKFLAGS)' -o bin/moldau
 
 test: $(if $(PACKAGES),,build) ### test every package, or those in PACKAGES

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Usage: build.sh PACKAGE [FLAG...]
 #
-# Runs go build, and shows its progress if there is much to compile.
+# Runs go build, and shows its progress.
 set -eu
 GO=${GO:-go}
 package=$1
@@ -12,11 +12,6 @@ if ! command -v "$GO" >/dev/null; then
   exit 1
 fi
 
-stale=$("$GO" list -deps -f '{{if .Stale}}x{{end}}' "$package")
-total=$(($(echo "$stale" | wc -w)))
-[ "$total" -ge 100 ] || exec "$GO" build "$@" "$package"
-
-echo "Compiling $total packages. The first build takes 2 to 5 minutes on two cores. Later builds take seconds."
 # The flag -v prints the import path of each package. All other lines are errors. A pipeline has the exit status of its
 # last command, so the status of go build is passed on as the last line.
 { "$GO" build -v "$@" "$package" 2>&1 && echo 'status 0' || echo "status $?"; } | {
@@ -27,7 +22,7 @@ echo "Compiling $total packages. The first build takes 2 to 5 minutes on two cor
     *[[:space:]:]*) printf '%s\n' "$line" >&2 ;;
     *)
       count=$((count + 1))
-      [ $((count % 50)) != 0 ] || echo "  $count of $total packages"
+      [ $((count % 50)) != 0 ] || echo "  $count packages compiled"
       ;;
     esac
   done

@@ -42,12 +42,13 @@ esac
 jobs=$(max 1 "$(min "$cpus" $((memory / 2 / 900)))")
 heap=$(max 900 "$(min 2048 $((memory / 2 / jobs)))")
 
-# A compiler with one thread uses the least CPU time. More threads help only if CPUs would otherwise be idle.
+# A compiler with one thread uses the least CPU time, and needs no signals to preempt its goroutines. More threads help
+# only if CPUs would otherwise be idle.
 gcflags=-dwarf=false
 runtime="GOGC=off GOMEMLIMIT=${heap}MiB"
 if [ "$cpus" -le 4 ]; then
   gcflags="$gcflags -c=1"
-  runtime="$runtime GOMAXPROCS=1"
+  runtime="$runtime GOMAXPROCS=1 GODEBUG=asyncpreemptoff=1"
 fi
 
 # The binary and the tests are linked without debug information, so the compiler need not write it. 'make lint' runs
