@@ -14,12 +14,13 @@ fi
 
 # The flag -v prints the import path of each package. All other lines are errors. A pipeline has the exit status of its
 # last command, so the status of go build is passed on as the last line.
-{ "$GO" build -v "$@" "$package" 2>&1 && echo 'status 0' || echo "status $?"; } | {
+{ "$GO" build -v "$@" "$package" 2>&1 && printf '\nstatus 0\n' || printf '\nstatus %s\n' $?; } | {
   count=0
   while IFS= read -r line; do
     case $line in
     'status '*) exit "${line#status }" ;;
-    *[[:space:]:]*) printf '%s\n' "$line" >&2 ;;
+    '') ;;
+    [[:upper:]]* | *[[:space:]:]*) printf '%s\n' "$line" >&2 ;;
     *)
       count=$((count + 1))
       [ $((count % 50)) != 0 ] || echo "  $count packages compiled"
