@@ -43,7 +43,7 @@ func assemble(f *facts) *Graph {
 			t.Rate = new(0.0)
 		}
 	}
-	for _, name := range sortedKeys(f.connectors) {
+	for _, name := range sorts.SortedKeys(f.connectors) {
 		a.addConnector(name, f.connectors[name])
 	}
 	for _, q := range f.queries {
@@ -56,12 +56,12 @@ func assemble(f *facts) *Graph {
 	for _, d := range f.delays {
 		a.addDelay(d)
 	}
-	for _, topic := range sortedKeys(f.writers) {
+	for _, topic := range sorts.SortedKeys(f.writers) {
 		for _, w := range f.writers[topic] {
 			a.addWriter(topic, w)
 		}
 	}
-	for _, name := range sortedKeys(f.connectors) {
+	for _, name := range sorts.SortedKeys(f.connectors) {
 		a.addConnectorSkips(name, f.connectors[name])
 	}
 	sorts.SortFunc(g.Unknown, func(a, b Gap) int { return strings.Compare(a.What, b.What) })
@@ -77,8 +77,6 @@ func assemble(f *facts) *Graph {
 func compareEdges(a, b *Edge) int {
 	return cmp.Or(strings.Compare(a.From, b.From), strings.Compare(a.To, b.To))
 }
-
-func sortedKeys[V any](m map[string]V) []string { return sorts.SortedKeys(m) }
 
 // node returns the node with a kind and a name, and adds it if it is new.
 func (a *assembler) node(kind Kind, name string) *Node {

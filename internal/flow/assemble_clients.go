@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/client/lag"
@@ -112,7 +113,7 @@ func (a *assembler) addGroup(n *Node, r admin.Reader) {
 	// A group keeps the offsets of topics that it no longer reads. They are ignored if the current topics are known.
 	hasKnownInputs := a.plans[name] != nil || n.Kind == Connector && len(a.connectors[n.Name].listedTopics()) > 0
 	unattributed := maps.Clone(r.Offsets)
-	for _, topic := range sortedKeys(r.Topics) {
+	for _, topic := range sorts.SortedKeys(r.Topics) {
 		t := a.graph.byID[Topic.ID(topic)]
 		if state := a.edges[[2]*Node{n, t}]; state != nil && state.Role == State {
 			state.setProgress(r, topic)

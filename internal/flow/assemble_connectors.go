@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client/admin"
 	connectapi "moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/kafka"
@@ -93,7 +94,7 @@ func (c connector) problems() (isFailed bool, problems []string) {
 		if t.Report.Problem != "" {
 			problems = append(problems, fmt.Sprintf("task %d is retrying: %s", t.ID, firstLine(t.Report.Problem)))
 		}
-		for _, name := range sortedKeys(t.Report.Alerts) {
+		for _, name := range sorts.SortedKeys(t.Report.Alerts) {
 			problems = append(problems, fmt.Sprintf("task %d has an alert: %s", t.ID, firstLine(t.Report.Alerts[name])))
 		}
 	}

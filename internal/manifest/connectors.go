@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/security/masking"
 )
 
@@ -98,7 +99,7 @@ func (d *differ) connectors() {
 	if !d.prunes(Connectors) {
 		return
 	}
-	for _, name := range sortedKeys(d.have.connectors) {
+	for _, name := range sorts.SortedKeys(d.have.connectors) {
 		if !declared[name] {
 			d.plan(Change{
 				Action: Delete, Kind: Connectors, Resource: "connector " + name,
@@ -157,7 +158,7 @@ func (d *differ) canValidate(c Connector) bool {
 // replaces a masked value with the stored one. The result is false if a secret has no existing value.
 func (d *differ) keepUnsetSecrets(resource string, secretEnv Settings, values, have map[string]string) bool {
 	complete := true
-	for _, key := range sortedKeys(secretEnv) {
+	for _, key := range sorts.SortedKeys(secretEnv) {
 		variable := secretEnv[key]
 		switch old, exists := have[key]; {
 		case values[key] != "":
@@ -182,7 +183,7 @@ func (d *differ) connectorConfig(c Connector, have *connectorState) (details []D
 		}
 		return d.have.mask(key, value, have.config[classKey], c.values[classKey])
 	}
-	for _, key := range sortedKeys(c.values) {
+	for _, key := range sorts.SortedKeys(c.values) {
 		value := c.values[key]
 		switch old, exists := have.config[key]; {
 		case !exists:
@@ -196,7 +197,7 @@ func (d *differ) connectorConfig(c Connector, have *connectorState) (details []D
 			details = append(details, changed(key, show(key, old), show(key, value)))
 		}
 	}
-	for _, key := range sortedKeys(have.config) {
+	for _, key := range sorts.SortedKeys(have.config) {
 		if _, declared := c.values[key]; !declared {
 			details = append(details, removed(key, show(key, have.config[key])))
 		}
@@ -207,10 +208,10 @@ func (d *differ) connectorConfig(c Connector, have *connectorState) (details []D
 func (e *exporter) connectors() {
 	e.manifest.Connectors = List[Connector]{}
 	variables := variableNames{}
-	for _, name := range sortedKeys(e.have.connectors) {
+	for _, name := range sorts.SortedKeys(e.have.connectors) {
 		have := e.have.connectors[name]
 		c := Connector{Name: name, State: have.state, Config: Settings{}, SecretEnv: Settings{}}
-		for _, key := range sortedKeys(have.config) {
+		for _, key := range sorts.SortedKeys(have.config) {
 			if value := e.have.mask(key, have.config[key], have.config[classKey]); isMasked(value) {
 				c.SecretEnv[key] = Value{Text: variables.assign("CONNECTOR_", name+"\n"+key)}
 			} else if key != "name" {

@@ -11,6 +11,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 // These limits bound the expansion of YAML aliases, with which a small file can describe a huge or endless document.
@@ -112,7 +113,7 @@ func (d *decoder) mapping(e entry, known fields) bool {
 			continue
 		}
 		err := fmt.Errorf("unknown key %q in %s", field.key, e.key)
-		d.add(field.at, withSuggestion(err, field.key, sortedKeys(known)))
+		d.add(field.at, withSuggestion(err, field.key, sorts.SortedKeys(known)))
 	}
 	return len(*d.Problems) == before && !d.exhausted
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
@@ -35,7 +36,7 @@ func (s *state) storageOf(section Kind) mirroredTopic {
 	case Connectors:
 		return s.mirrored[kafka.ConnectConfigTopic]
 	case SQL:
-		for _, name := range sortedKeys(s.mirrored) {
+		for _, name := range sorts.SortedKeys(s.mirrored) {
 			if strings.HasPrefix(name, kafka.SQLPrefix) && strings.HasSuffix(name, "-definitions") {
 				return s.mirrored[name]
 			}
@@ -87,7 +88,7 @@ func (d *differ) followSource(t Topic, have *topicState) Topic {
 			settings[key] = Value{Text: value}
 		}
 	}
-	for _, key := range sortedKeys(t.Settings) {
+	for _, key := range sorts.SortedKeys(t.Settings) {
 		if !mirrored.isReadOnly || !mirrortag.IsMirroredConfig(key) {
 			settings[key] = t.Settings[key]
 		} else if settings[key].Text != t.Settings[key].Text {
@@ -107,7 +108,7 @@ func (d *differ) followSource(t Topic, have *topicState) Topic {
 func (s *state) aclMirror(b acl.Binding) string {
 	switch b.Type {
 	case kmsg.ACLResourceTypeTopic, kmsg.ACLResourceTypeGroup, kmsg.ACLResourceTypeTransactionalId:
-		for _, name := range sortedKeys(s.mirrors) {
+		for _, name := range sorts.SortedKeys(s.mirrors) {
 			if s.mirrors[name].Spec.ACLs {
 				return name
 			}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
@@ -114,7 +115,7 @@ func (c *Cluster) compareSources(ctx context.Context, s *state, declared []Mirro
 }
 
 func hiddenKeys(source map[string]string) []string {
-	return slices.DeleteFunc(sortedKeys(source), func(key string) bool { return source[key] != mirrortag.Hidden })
+	return slices.DeleteFunc(sorts.SortedKeys(source), func(key string) bool { return source[key] != mirrortag.Hidden })
 }
 
 func (d *differ) mirrors() {
@@ -131,7 +132,7 @@ func (d *differ) mirrors() {
 	if !d.prunes(Mirrors) {
 		return
 	}
-	for _, name := range sortedKeys(undeclared) {
+	for _, name := range sorts.SortedKeys(undeclared) {
 		d.pruneMirror(name, undeclared[name])
 	}
 }
@@ -188,7 +189,7 @@ func (d *differ) mirrorSource(m Mirror, have *mirrorState) (details []Detail) {
 		// The certificates are no secrets, but they are too long for a plan.
 		return masking.Value(key, value, isSecret || masking.IsSecretName(key) || strings.Contains(value, "\n"))
 	}
-	for _, key := range sortedKeys(m.spec.Source) {
+	for _, key := range sorts.SortedKeys(m.spec.Source) {
 		value := m.spec.Source[key]
 		switch old, exists := have.Spec.Source[key]; {
 		case !exists:
@@ -203,7 +204,7 @@ func (d *differ) mirrorSource(m Mirror, have *mirrorState) (details []Detail) {
 			details = append(details, changed(key, show(key, old), show(key, value)))
 		}
 	}
-	for _, key := range sortedKeys(have.Spec.Source) {
+	for _, key := range sorts.SortedKeys(have.Spec.Source) {
 		if _, declared := m.spec.Source[key]; !declared {
 			details = append(details, removed(key, show(key, have.Spec.Source[key])))
 		}
@@ -214,7 +215,7 @@ func (d *differ) mirrorSource(m Mirror, have *mirrorState) (details []Detail) {
 // mirrorOptions returns the differences between two mirrors, apart from their sources.
 func mirrorOptions(want, have *mirrortag.Spec) (details []Detail) {
 	values, old, defaults := optionsOf(want), optionsOf(have), optionsOf(new(mirrortag.Spec))
-	for _, key := range sortedKeys(values) {
+	for _, key := range sorts.SortedKeys(values) {
 		switch {
 		case values[key] == old[key]:
 		case old[key] == defaults[key]:
@@ -271,7 +272,7 @@ func (e *exporter) mirrors() {
 	}
 	e.manifest.Mirrors = List[Mirror]{}
 	variables := variableNames{}
-	for _, name := range sortedKeys(e.have.mirrors) {
+	for _, name := range sorts.SortedKeys(e.have.mirrors) {
 		have := e.have.mirrors[name]
 		if have.IsStopped {
 			e.warnf("mirror %s is stopped, but the file would start it in another cluster", name)
@@ -292,7 +293,7 @@ func exportMirror(s mirrortag.Spec, variables variableNames) Mirror {
 	if s.SyncIntervalMs != 0 {
 		m.SyncInterval = s.SyncInterval().String()
 	}
-	for _, key := range sortedKeys(s.Source) {
+	for _, key := range sorts.SortedKeys(s.Source) {
 		if value := s.Source[key]; value == mirrortag.Hidden {
 			m.SecretEnv[key] = Value{Text: variables.assign("MIRROR_", s.Name+"\n"+key)}
 		} else {

@@ -103,5 +103,3 @@ func plainMessage(err error) error {
 func isAny(err error, targets ...error) bool {
 	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
 }
-
-func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return sorts.SortedKeys(m) }

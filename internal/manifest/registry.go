@@ -60,7 +60,7 @@ func (c *Cluster) readSchemas(ctx context.Context, s *state, declared []Schema) 
 		}
 	}
 	if declared == nil {
-		subjects = append(sortedKeys(s.subjects), "")
+		subjects = append(sorts.SortedKeys(s.subjects), "")
 	}
 	return c.readLevels(ctx, s, subjects)
 }

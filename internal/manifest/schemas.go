@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/schema"
 )
 
@@ -364,7 +365,7 @@ func (s *schemaDiffer) prune() {
 		walk(topic + "-value")
 	}
 	order = nil
-	for _, subject := range slices.Backward(sortedKeys(s.have.subjects)) {
+	for _, subject := range slices.Backward(sorts.SortedKeys(s.have.subjects)) {
 		walk(subject)
 	}
 	for _, subject := range slices.Backward(order) {
@@ -382,7 +383,7 @@ func (e *exporter) schemas() {
 	if level := e.have.levels[""]; level != "" && level != defaultLevel {
 		entries = append(entries, Schema{Compatibility: level})
 	}
-	for _, subject := range sortedKeys(e.have.subjects) {
+	for _, subject := range sorts.SortedKeys(e.have.subjects) {
 		versions := e.have.subjects[subject]
 		for _, v := range versions {
 			entries = append(entries, Schema{

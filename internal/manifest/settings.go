@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -64,7 +65,7 @@ func (p *parser) brokerSettings(e entry, id string, into Settings) {
 		value = admin.ExpandUnits(key, value)
 		return config.Canonical(brokerType, key, value), checkBrokerSetting(id, key, value)
 	})
-	for _, key := range sortedKeys(settings) {
+	for _, key := range sorts.SortedKeys(settings) {
 		if p.declare(key+" in the "+describeSettings(id), settings[key].at) {
 			into[key] = settings[key]
 		}
@@ -178,10 +179,10 @@ func (d *differ) clusterSettings() {
 		delete(defaults, "min.insync.replicas")
 	}
 	d.brokerSettings("", want.Cluster, defaults)
-	for _, id := range sortedKeys(d.have.brokers) {
+	for _, id := range sorts.SortedKeys(d.have.brokers) {
 		d.brokerSettings(human.Number(id), want.Brokers[id], d.have.brokers[id].values)
 	}
-	for _, id := range sortedKeys(want.Brokers) {
+	for _, id := range sorts.SortedKeys(want.Brokers) {
 		if _, running := d.have.brokers[id]; !running && len(want.Brokers[id]) > 0 {
 			d.addf(want.Brokers[id].position(), "broker %d is not running, so its settings cannot be read", id)
 			d.hint("start the broker, or remove its settings from the file; 'moldau cluster nodes' lists the brokers")
@@ -207,14 +208,14 @@ func (d *differ) brokerSettings(id string, want Settings, have map[string]string
 
 // settings returns the changes that turn the settings have into want. It removes settings only if kind is pruned.
 func (d *differ) settings(kind Kind, want Settings, have map[string]string) (details []Detail) {
-	for _, key := range sortedKeys(want) {
+	for _, key := range sorts.SortedKeys(want) {
 		if old, isSet := have[key]; !isSet {
 			details = append(details, added(key, want[key].Text))
 		} else if old != want[key].Text {
 			details = append(details, changed(key, old, want[key].Text))
 		}
 	}
-	for _, key := range sortedKeys(have) {
+	for _, key := range sorts.SortedKeys(have) {
 		if _, declared := want[key]; !declared && d.prunes(kind) && !isTemporary(key) {
 			details = append(details, removed(key, have[key]))
 		}
@@ -224,7 +225,7 @@ func (d *differ) settings(kind Kind, want Settings, have map[string]string) (det
 
 // position returns the position of the first setting.
 func (s Settings) position() (first Position) {
-	for _, key := range sortedKeys(s) {
+	for _, key := range sorts.SortedKeys(s) {
 		if at := s[key].at; first == (Position{}) || at.File == first.File && at.Line < first.Line {
 			first = at
 		}
@@ -264,7 +265,7 @@ func (a alterSettings) execute(ctx context.Context, c *Cluster) error {
 
 func (e *exporter) clusterSettings() {
 	all := &ClusterSettings{Cluster: e.settings(describeSettings(""), e.have.defaults), Brokers: map[int32]Settings{}}
-	for _, id := range sortedKeys(e.have.brokers) {
+	for _, id := range sorts.SortedKeys(e.have.brokers) {
 		if settings := e.settings(describeSettings(human.Number(id)), e.have.brokers[id]); len(settings) > 0 {
 			all.Brokers[id] = settings
 		}

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka"
@@ -70,7 +71,7 @@ func (s *state) withPresentLayout(d *definition) *definition {
 // hasSQL reports whether a SQL service has stored anything in the cluster.
 func (s *state) hasSQL() bool {
 	isOfSQL := func(topic string) bool { return strings.HasPrefix(topic, kafka.SQLPrefix) }
-	return slices.ContainsFunc(sortedKeys(s.topics), isOfSQL)
+	return slices.ContainsFunc(sorts.SortedKeys(s.topics), isOfSQL)
 }
 
 // runSQL runs a statement, and returns its rows and warnings. All columns of the result must be strings.
@@ -277,7 +278,7 @@ func (s *sqlDiffer) definition(want *definition) {
 		s.have.withPresentLayout(have.definition).canonical != wanted {
 		change.Details = []Detail{changed("statement", printable(have.canonical), want.canonical)}
 	}
-	for _, name := range sortedKeys(run.properties) {
+	for _, name := range sorts.SortedKeys(run.properties) {
 		switch {
 		case want.namespace == typeNamespace:
 		case !exists:
@@ -322,7 +323,7 @@ func (s *sqlDiffer) warnOfChangedInputs(d *definition) {
 // effectiveProperties returns the properties of a definition without those that the SQL service would not store.
 func (s *sqlDiffer) effectiveProperties(d *definition) map[string]string {
 	properties := maps.Clone(d.properties)
-	for _, name := range sortedKeys(properties) {
+	for _, name := range sorts.SortedKeys(properties) {
 		if !slices.Contains(s.have.sql.properties, name) {
 			delete(properties, name)
 			if warning := "the SQL property " + name + " has no effect"; !slices.Contains(s.Warnings, warning) {

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka"
@@ -112,7 +113,7 @@ func (d *differ) topics() {
 	}
 	declared := topicNames(d.want.Topics)
 	maps.Copy(declared, d.sqlTopics())
-	for _, name := range sortedKeys(d.have.topics) {
+	for _, name := range sorts.SortedKeys(d.have.topics) {
 		// Without its redrive log, the letters of a dead-letter topic would be sent back a second time.
 		isKept := declared[name] || declared[strings.TrimSuffix(name, admin.RedriveLogSuffix)]
 		if !isKept && !d.have.isInternal(name) && d.have.mirrored[name].mirror == "" {
@@ -246,7 +247,7 @@ func (t deleteTopic) execute(ctx context.Context, c *Cluster) error {
 
 func (e *exporter) topics() {
 	e.manifest.Topics = List[Topic]{}
-	for _, name := range sortedKeys(e.have.topics) {
+	for _, name := range sorts.SortedKeys(e.have.topics) {
 		if e.have.isInternal(name) {
 			continue
 		}

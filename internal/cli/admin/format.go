@@ -1,12 +1,10 @@
 package admin
 
 import (
-	"cmp"
 	"fmt"
 	"strings"
 
 	"moldau.dev/moldau/internal/base/human"
-	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/admin"
 )
@@ -25,8 +23,6 @@ func orEmpty(s *string) string {
 	}
 	return *s
 }
-
-func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return sorts.SortedKeys(m) }
 
 // joinIDs formats node or partition IDs as a comma-separated list.
 func joinIDs(nodes []int32) string {

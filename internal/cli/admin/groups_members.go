@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client"
 )
@@ -72,7 +73,7 @@ func memberAssignmentText(m *client.Member) string {
 
 func assignmentText(a client.Assignment) string {
 	var topics []string
-	for _, topic := range sortedKeys(a) {
+	for _, topic := range sorts.SortedKeys(a) {
 		topics = append(topics, topic+":"+joinIDs(a[topic]))
 	}
 	return strings.Join(topics, " ")
@@ -80,7 +81,7 @@ func assignmentText(a client.Assignment) string {
 
 // tasksText formats tasks in the notation of Kafka Streams, such as "; active 0_1 0_2".
 func tasksText(role string, tasks client.Assignment) (text string) {
-	for _, subtopology := range sortedKeys(tasks) {
+	for _, subtopology := range sorts.SortedKeys(tasks) {
 		for _, p := range tasks[subtopology] {
 			text = fmt.Sprintf("%s %s_%d", cmp.Or(text, "; "+role), subtopology, p)
 		}

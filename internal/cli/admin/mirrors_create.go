@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/cli/contexts"
 	"moldau.dev/moldau/internal/kafka"
@@ -95,7 +96,7 @@ func (s *session) noteStillMirrored(ctx context.Context, spec *mirrortag.Spec) {
 	maps.DeleteFunc(topics, func(name string, m *topicMirror) bool {
 		return m.Name != spec.Name || kafka.IsInternal(name) || matches(name)
 	})
-	if names := sortedKeys(topics); len(names) > 0 {
+	if names := sorts.SortedKeys(topics); len(names) > 0 {
 		s.env.Notef("moldau: these topics no longer match, but stay mirrored until you fail them over or "+
 			"delete them: %s", abbreviateList(names))
 	}
@@ -166,7 +167,7 @@ func addPatterns(patterns, more []string) []string {
 }
 
 func (f *mirrorFlags) isGiven() bool {
-	return f.from != "" || f.file != "" || slices.ContainsFunc(sortedKeys(f.setters), f.flags.Changed)
+	return f.from != "" || f.file != "" || slices.ContainsFunc(sorts.SortedKeys(f.setters), f.flags.Changed)
 }
 
 // apply changes the fields of spec whose flags are given.

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/cli/contexts"
 	"moldau.dev/moldau/internal/client/admin"
@@ -160,7 +161,7 @@ func mirrorState(m *mirrortag.Mirror) string {
 	for _, t := range m.Topics {
 		states[mirrorTopicState(t)] = true
 	}
-	return cmp.Or(strings.Join(sortedKeys(states), ", "), string(own))
+	return cmp.Or(strings.Join(sorts.SortedKeys(states), ", "), string(own))
 }
 
 func mirrorTopicState(t mirrortag.Topic) string {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/client/recordjson"
@@ -102,7 +103,7 @@ func (s *discardSaver) Save(r *kgo.Record, isOpen bool) (err error) {
 
 // Commit implements admin.RecordSaver.
 func (s *discardSaver) Commit() error {
-	for _, kind := range sortedKeys(s.files) {
+	for _, kind := range sorts.SortedKeys(s.files) {
 		f := s.files[kind]
 		if err := f.writer.Flush(); err != nil {
 			return err

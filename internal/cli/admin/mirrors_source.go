@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/spelling"
 	"moldau.dev/moldau/internal/cli/contexts"
 	"moldau.dev/moldau/internal/client/properties"
@@ -44,7 +45,7 @@ func (s *session) noteUnknownProperties(file string, values map[string]string) {
 	for _, key := range properties.SecurityKeys() {
 		known = append(known, key.Name)
 	}
-	for _, key := range sortedKeys(values) {
+	for _, key := range sorts.SortedKeys(values) {
 		switch near, isNear := spelling.Nearest(key, known); {
 		case slices.Contains(known, key):
 		case isNear:

@@ -438,7 +438,7 @@ func (c *Connection) settings() (*settings, error) {
 		apiTimeout:     time.Minute,
 		dialTimeout:    10 * time.Second,
 	}
-	for _, key := range sortedKeys(values) {
+	for _, key := range sorts.SortedKeys(values) {
 		if err := c.set(s, key, values[key]); err != nil {
 			return nil, err
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/security/ssl"
 )
@@ -68,7 +69,7 @@ func (c *Connection) explainDial(err error) error {
 	}
 	var lines []string
 	advertised := true
-	for _, address := range sortedKeys(failed) {
+	for _, address := range sorts.SortedKeys(failed) {
 		lines = append(lines, fmt.Sprintf("%s: %s", address, dialCause(failed[address])))
 		if isSeed(seeds, address) {
 			advertised = false

@@ -6,7 +6,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client/properties"
 )
 
@@ -94,7 +93,5 @@ func millisSetter(field func(*settings) *time.Duration) func(*settings, string) 
 		return nil
 	}
 }
-
-func sortedKeys[V any](m map[string]V) []string { return sorts.SortedKeys(m) }
 
 func itoa(n int32) string { return strconv.FormatInt(int64(n), 10) }

@@ -12,6 +12,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/propfile"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/spelling"
 	"moldau.dev/moldau/internal/kafka/config"
 )
@@ -106,7 +107,7 @@ func (c *Connection) readProperties() (map[string]string, error) {
 		return nil, err
 	}
 	values, ignored := map[string]string{}, []string{}
-	for _, key := range sortedKeys(c.fileValues) {
+	for _, key := range sorts.SortedKeys(c.fileValues) {
 		if c.usesFileKey(key) {
 			values[key] = c.fileValues[key]
 		} else {
@@ -257,7 +258,7 @@ func (c *Connection) checkBrokers() error {
 		}
 		return nil
 	}
-	for _, key := range sortedKeys(c.fileValues) {
+	for _, key := range sorts.SortedKeys(c.fileValues) {
 		if key == bootstrapServers {
 			return WithHint(Usagef("the properties have no value for %s", key), hint)
 		}

@@ -13,6 +13,7 @@ import (
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 const (
@@ -56,7 +57,7 @@ func (cl *Client) awaitTopics(
 
 // awaitLeaders waits until new topics or partitions have leaders.
 func (cl *Client) awaitLeaders(ctx context.Context, partitions map[string]int) error {
-	return cl.awaitTopics(ctx, sortedKeys(partitions), "ready", func(details kadm.TopicDetails) bool {
+	return cl.awaitTopics(ctx, sorts.SortedKeys(partitions), "ready", func(details kadm.TopicDetails) bool {
 		for topic, count := range partitions {
 			d := details[topic]
 			if d.Err != nil || len(d.Partitions) < count || healthOf(d).Offline > 0 {

@@ -128,7 +128,7 @@ func (cl *Client) ListAPIVersions(ctx context.Context, broker int32) (_ []APIVer
 		return nil, withHint(notFoundf("there is no broker %d", broker), "'moldau cluster nodes' lists them")
 	}
 	rows := []APIVersion{}
-	for _, key := range sortedKeys(shared) {
+	for _, key := range sorts.SortedKeys(shared) {
 		if a := shared[key]; a.brokers == queried && a.Min <= a.Max {
 			rows = append(rows, *a)
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 )
 
@@ -35,7 +36,7 @@ func (u FeatureUpdate) Send(ctx context.Context, to kmsg.Requestor, timeoutMilli
 	req := kmsg.NewPtrUpdateFeaturesRequest()
 	req.TimeoutMillis = timeoutMillis
 	req.ValidateOnly = u.DryRun
-	for _, name := range sortedKeys(u.Levels) {
+	for _, name := range sorts.SortedKeys(u.Levels) {
 		req.FeatureUpdates = append(req.FeatureUpdates, kmsg.UpdateFeaturesRequestFeatureUpdate{
 			Feature:         name,
 			MaxVersionLevel: u.Levels[name],
@@ -96,7 +97,7 @@ func (cl *Client) UpdateFeatures(ctx context.Context, u FeatureUpdate) (_ []Feat
 // featureChanges compares the update with the current features, and rejects unknown names and the wrong direction.
 func featureChanges(features []Feature, u FeatureUpdate) ([]FeatureChange, error) {
 	changes := []FeatureChange{}
-	for _, name := range sortedKeys(u.Levels) {
+	for _, name := range sorts.SortedKeys(u.Levels) {
 		i := slices.IndexFunc(features, func(f Feature) bool { return f.Feature == name })
 		if i < 0 {
 			return nil, withHint(notFoundf("there is no feature %q", name), "'moldau cluster features' lists them")

@@ -48,7 +48,7 @@ func (cl *Client) selectGroups(ctx context.Context, sel GroupSelection) ([]*clie
 	if err != nil {
 		return nil, nil, err
 	}
-	names, failed, err := sel.resolve(sortedKeys(all), "group")
+	names, failed, err := sel.resolve(sorts.SortedKeys(all), "group")
 	if err != nil {
 		return nil, nil, err
 	}

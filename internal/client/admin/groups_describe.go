@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 )
 
@@ -63,7 +64,7 @@ func (cl *Client) ListGroups(ctx context.Context, req ListGroupsRequest) (_ []Gr
 	if err != nil {
 		return nil, err
 	}
-	names, err := filterNames(sortedKeys(all), req.Patterns)
+	names, err := filterNames(sorts.SortedKeys(all), req.Patterns)
 	if err != nil {
 		return nil, err
 	}

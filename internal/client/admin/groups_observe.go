@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/client/lag"
 	"moldau.dev/moldau/internal/kafka/extension/observed"
@@ -62,7 +63,7 @@ func (cl *Client) observe(ctx context.Context, g *client.Group) (*observation, e
 			return nil, err
 		}
 		o.starts = all[g.Group]
-		seen.Topics = append(seen.Topics, sortedKeys(o.starts.Offsets)...)
+		seen.Topics = append(seen.Topics, sorts.SortedKeys(o.starts.Offsets)...)
 	}
 	for topic := range seen.Commits {
 		o.partitions[topic] = map[int32]*lag.Partition{}
@@ -84,7 +85,7 @@ func (cl *Client) observe(ctx context.Context, g *client.Group) (*observation, e
 	if len(o.partitions) == 0 {
 		return o, nil
 	}
-	if o.topics, err = cl.kadm.ListTopicsWithInternal(ctx, sortedKeys(o.partitions)...); err != nil {
+	if o.topics, err = cl.kadm.ListTopicsWithInternal(ctx, sorts.SortedKeys(o.partitions)...); err != nil {
 		return nil, err
 	}
 	for _, t := range o.topics.Sorted() {
@@ -140,7 +141,7 @@ func (cl *Client) observeReplicas(ctx context.Context, o *observation) error {
 	ctx, cancel := context.WithTimeout(ctx, observeTimeout)
 	defer cancel()
 	requests := o.requests()
-	brokers := sortedKeys(requests)
+	brokers := sorts.SortedKeys(requests)
 	responses := make([]*kmsg.DescribeProducersResponse, len(brokers))
 	var wg sync.WaitGroup
 	for i, id := range brokers {
@@ -187,7 +188,7 @@ func (o *observation) requests() map[int32]*kmsg.DescribeProducersRequest {
 					observed.Put(&requests[broker].UnknownTags, observed.ShareGroup(o.Name))
 				}
 			}
-			t := kmsg.DescribeProducersRequestTopic{Topic: topic, Partitions: sortedKeys(query)}
+			t := kmsg.DescribeProducersRequestTopic{Topic: topic, Partitions: sorts.SortedKeys(query)}
 			observed.Put(&t.UnknownTags, query)
 			requests[broker].Topics = append(requests[broker].Topics, t)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 )
 
@@ -56,7 +57,7 @@ func ParseTopicPartitions(args []string) (map[string][]int32, error) {
 // formatTopicPartitions is the inverse of ParseTopicPartitions, for messages.
 func formatTopicPartitions(topics map[string][]int32) string {
 	var texts []string
-	for _, topic := range sortedKeys(topics) {
+	for _, topic := range sorts.SortedKeys(topics) {
 		texts = append(texts, strings.TrimSuffix(topic+":"+joinIDs(topics[topic]), ":"))
 	}
 	return strings.Join(texts, ", ")

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/observed"
@@ -50,7 +51,7 @@ func (cl *Client) ListReaders(ctx context.Context, topics ...string) (readers []
 	}
 	var groups []*client.Group
 	var failed failures
-	for _, name := range sortedKeys(listed) {
+	for _, name := range sorts.SortedKeys(listed) {
 		if cl.isAllowed(ctx, kmsg.ACLResourceTypeGroup, name, kmsg.ACLOperationDescribe) {
 			groups = append(groups, listed[name])
 		} else {
@@ -69,7 +70,8 @@ func (cl *Client) ListReaders(ctx context.Context, topics ...string) (readers []
 		failed.add(cmp.Or(p.Err, p.Offsets.Error()), "offsets of group %q", g.Group)
 		r := newReader(g, p.Offsets)
 		readers = append(readers, r)
-		if len(topics) == 0 || slices.ContainsFunc(sortedKeys(r.Topics), func(t string) bool { return isSelected[t] }) {
+		if len(topics) == 0 ||
+			slices.ContainsFunc(sorts.SortedKeys(r.Topics), func(t string) bool { return isSelected[t] }) {
 			measured = append(measured, g)
 		}
 	}

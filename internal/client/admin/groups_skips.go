@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 )
 
@@ -27,7 +28,7 @@ type Skips struct {
 // FormatSkips lists counts by reason, as in "3 late, 1 null_key". It leaves out those that are 0.
 func FormatSkips(counts map[string]int64) string {
 	var parts []string
-	for _, reason := range sortedKeys(counts) {
+	for _, reason := range sorts.SortedKeys(counts) {
 		if counts[reason] > 0 {
 			parts = append(parts, human.Number(counts[reason])+" "+reason)
 		}
@@ -62,7 +63,7 @@ func (cl *Client) ListGroupOffsets(ctx context.Context) (all []GroupOffsets, err
 	}
 	var failed failures
 	topics := map[string]bool{}
-	for _, name := range sortedKeys(groups) {
+	for _, name := range sorts.SortedKeys(groups) {
 		p := progress[name]
 		if err := cmp.Or(p.Err, p.Offsets.Error()); err != nil {
 			failed.add(client.ExplainError(err, ""), "offsets of group %q", name)
@@ -80,7 +81,7 @@ func (cl *Client) ListGroupOffsets(ctx context.Context) (all []GroupOffsets, err
 	if len(topics) == 0 {
 		return all, failed.partialError()
 	}
-	starts, err := cl.kadm.ListStartOffsets(ctx, sortedKeys(topics)...)
+	starts, err := cl.kadm.ListStartOffsets(ctx, sorts.SortedKeys(topics)...)
 	for _, g := range all {
 		err = cmp.Or(err, g.countDeleted(starts))
 	}

@@ -15,6 +15,7 @@ import (
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
@@ -112,7 +113,7 @@ func (cl *Client) awaitMirrorState(ctx context.Context, sel mirrortag.Selection,
 func topicsNotInState(m *mirrortag.Mirror, names []string, state mirrortag.State) (pending []string, reason string) {
 	topics := mirrorTopicsByName(m)
 	if len(names) == 0 {
-		names = sortedKeys(topics)
+		names = sorts.SortedKeys(topics)
 	}
 	for _, name := range names {
 		// A topic outside the mirror is writable, like one that is stopped.

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/fetch"
@@ -104,8 +105,8 @@ func (d *drill) checkSchemas(ctx context.Context, c *DrillCheck) error {
 	if err != nil {
 		return err
 	}
-	for _, subject := range sortedKeys(d.schemaIDs) {
-		for _, id := range sortedKeys(d.schemaIDs[subject]) {
+	for _, subject := range sorts.SortedKeys(d.schemaIDs) {
+		for _, id := range sorts.SortedKeys(d.schemaIDs[subject]) {
 			switch {
 			case ids[id]:
 			case subjects[subject]:

@@ -11,6 +11,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 )
@@ -116,7 +117,7 @@ func (cl *Client) warnOfOmittedTopics(ctx context.Context, m *mirrortag.Mirror, 
 	}
 	if len(omitted) > 0 {
 		cl.warnf("these topics stay as they are, because the source lacks them or another mirror copies them: %s",
-			someOf(sortedKeys(omitted)))
+			someOf(sorts.SortedKeys(omitted)))
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 )
 
@@ -123,7 +124,7 @@ func (cl *Client) ElectLeaders(ctx context.Context, plan *ElectionPlan) (err err
 		elected[one.Topic][one.Partition] = true
 	}
 	// Wait until the brokers' metadata shows the new leaders, which happens shortly after the controller responds.
-	if err := cl.awaitTopics(ctx, sortedKeys(elected), "led", func(details kadm.TopicDetails) bool {
+	if err := cl.awaitTopics(ctx, sorts.SortedKeys(elected), "led", func(details kadm.TopicDetails) bool {
 		for i := range elections {
 			one := &elections[i]
 			p := details[one.Topic].Partitions[one.Partition]

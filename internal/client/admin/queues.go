@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/client/lag"
 )
@@ -46,7 +47,7 @@ func (cl *Client) DescribeQueue(ctx context.Context, group string) (_ *QueueStat
 		return nil, err
 	}
 	q := &QueueStatus{
-		Group: group, Topics: nonNil(sortedKeys(o.partitions)), DelayTopics: []DelayTopic{},
+		Group: group, Topics: nonNil(sorts.SortedKeys(o.partitions)), DelayTopics: []DelayTopic{},
 		OldestAgeMs: lag.Explain(&o.Group, lag.DefaultTolerance).TimeLagMs,
 	}
 	var failed failures

@@ -37,7 +37,7 @@ func (cl *Client) ListTokens(ctx context.Context) (_ []Token, err error) {
 		return nil, err
 	}
 	rows := []Token{}
-	for _, id := range sortedKeys(all) {
+	for _, id := range sorts.SortedKeys(all) {
 		rows = append(rows, all[id])
 	}
 	sorts.SortStableFunc(rows, func(a, b Token) int { return cmp.Compare(a.IssueTimestampMs, b.IssueTimestampMs) })
@@ -167,7 +167,7 @@ func (cl *Client) changeToken(
 	}
 	t, ok := all[id]
 	if !ok {
-		return nil, unknownName("token", id, sortedKeys(all))
+		return nil, unknownName("token", id, sorts.SortedKeys(all))
 	}
 	if t.ExpiryTimestampMs, err = change(t.hmac); err != nil {
 		return nil, fmt.Errorf("token %s: %w", id, err)

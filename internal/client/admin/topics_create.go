@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 )
 
@@ -97,7 +98,7 @@ func (cl *Client) createTopics(
 	ctx context.Context, req *CreateTopicsRequest,
 ) (map[string]kmsg.CreateTopicsResponseTopic, error) {
 	topic := kmsg.CreateTopicsRequestTopic{NumPartitions: req.Partitions, ReplicationFactor: req.ReplicationFactor}
-	for _, p := range sortedKeys(req.Assignments) {
+	for _, p := range sorts.SortedKeys(req.Assignments) {
 		assignment := kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: p, Replicas: req.Assignments[p]}
 		topic.ReplicaAssignment = append(topic.ReplicaAssignment, assignment)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
@@ -124,7 +125,7 @@ func (cl *Client) DescribeTransaction(ctx context.Context, id string) (_ *Transa
 func (cl *Client) listTransactionalIDs(ctx context.Context, producerIDs []int64) (names []string, err error) {
 	err = cl.retryCoordinator(ctx, func() error {
 		listed, err := cl.kadm.ListTransactions(ctx, producerIDs, nil)
-		names = sortedKeys(listed)
+		names = sorts.SortedKeys(listed)
 		return err
 	})
 	return names, client.ExplainError(err, "")

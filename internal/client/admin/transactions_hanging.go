@@ -67,7 +67,7 @@ func (cl *Client) warnOfTwoPhaseCommits(open []OpenTransaction) {
 			owners[t.owner] = true
 		}
 	}
-	for _, id := range sortedKeys(owners) {
+	for _, id := range sorts.SortedKeys(owners) {
 		cl.warnf("the open transaction of %q is part of a two-phase commit: "+
 			"it holds back read_committed consumers until its application commits or aborts it", id)
 	}

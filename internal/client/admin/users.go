@@ -166,7 +166,7 @@ func (cl *Client) PlanDeleteUsers(ctx context.Context, req DeleteUsersRequest) (
 			byUser[c.User] = append(byUser[c.User], c)
 		}
 	}
-	users, failed, err := req.resolve(sortedKeys(byUser), "user")
+	users, failed, err := req.resolve(sorts.SortedKeys(byUser), "user")
 	if err != nil {
 		return nil, err
 	}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strings"
 
-	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -60,8 +59,6 @@ func orEmpty(s *string) string {
 	}
 	return *s
 }
-
-func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return sorts.SortedKeys(m) }
 
 // joinIDs formats node or partition IDs as a comma-separated list.
 func joinIDs(nodes []int32) string {
