@@ -62,10 +62,13 @@ run: build ### build Moldau and start a node; ARGS holds further arguments of 'm
 	@ln -sf bin/moldau moldau
 	@exec ./moldau start $(ARGS)
 
+# The linker leaves its output in large pages of Linux's page cache, which stay resident as a whole. A node that runs
+# from a copy keeps about 10 MiB less resident, like an installed one.
 build: ### build the static binary bin/moldau
 	@echo 'Building bin/moldau'
 	@[ -e bin/moldau ] || echo 'The first build compiles about 1,150 packages, and takes 2 to 5 minutes on two cores.'
 	@$(LESS_GC) sh tools/build.sh ./cmd/moldau -ldflags '$(LINKFLAGS)' -o bin/moldau
+	@cp bin/moldau bin/moldau.$$$$ && mv -f bin/moldau.$$$$ bin/moldau
 
 test: $(if $(PACKAGES),,build) ### test every package, or those in PACKAGES
 	@$(if $(PACKAGES),,echo 'Testing every package. The first run takes 4 to 10 minutes on two cores.')
