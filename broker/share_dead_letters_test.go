@@ -1,8 +1,10 @@
 package broker_test
 
 import (
+	"cmp"
 	"fmt"
 	"runtime"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -34,10 +36,16 @@ func TestBlockedDLQWriteDoesNotRetainDecompressedBatch(t *testing.T) {
 			Topic: "dlq.g", NumPartitions: -1, ReplicationFactor: -1,
 			ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{int32(other.ID())}}},
 		}}})
-		w.do("topic", []string{"dlq.g", "errors.deadletterqueue.group.enable=true", "max.message.bytes=500"})
-		w.do("group", []string{
-			"errors.deadletterqueue.topic.name=dlq.g", "errors.deadletterqueue.copy.record.enable=true",
-		})
+		step := func(line, want string) {
+			t.Helper()
+			words := strings.Fields(line)
+			if got := w.do(words[0], words[1:]); got != want {
+				t.Fatalf("%s: got %q, want %q", line, got, want)
+			}
+			synctest.Wait() // Let both brokers apply the metadata.
+		}
+		step("topic dlq.g errors.deadletterqueue.group.enable=true max.message.bytes=500", "")
+		step("group errors.deadletterqueue.topic.name=dlq.g errors.deadletterqueue.copy.record.enable=true", "")
 		w.topicID = w.request(&kmsg.MetadataRequest{
 			Topics: []kmsg.MetadataRequestTopic{{Topic: new("t")}},
 		}).(*kmsg.MetadataResponse).Topics[0].TopicID
@@ -50,15 +58,14 @@ func TestBlockedDLQWriteDoesNotRetainDecompressedBatch(t *testing.T) {
 		w.request(&kmsg.ProduceRequest{Acks: -1, TimeoutMillis: 1000, Topics: []kmsg.ProduceRequestTopic{{
 			TopicID: w.topicID, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: b.Build()}},
 		}}})
-		_, err := kadm.NewClient(c.Client()).AlterShareGroupOffsets(t.Context(), "g",
+		altered, err := kadm.NewClient(c.Client()).AlterShareGroupOffsets(t.Context(), "g",
 			kadm.Offsets{"t": {0: {Topic: "t"}}})
-		must.OK(w.t, err)
-		w.do("fetch", []string{"a"})
+		must.OK(t, cmp.Or(err, altered.Error()))
+		step("fetch a", "0-3/1 [0-3]")
 
 		slow := other.Inject(moldautest.Fault{Delay: time.Second}, "Produce")
 		before := liveHeap()
-		w.do("fetch", []string{"a", "wait=0", "0-2:reject"})
-		synctest.Wait()
+		step("fetch a wait=0 0-2:reject", "nothing")
 		if grown := liveHeap() - before; slow.Hits() != 1 || grown > size/2 {
 			t.Errorf("got %d waiting requests and %d bytes of heap growth, want 1 request and no retained batch",
 				slow.Hits(), grown)

@@ -109,16 +109,10 @@ func (m *Manager) Push(ctx context.Context, c Client, req *kmsg.PushTelemetryReq
 	if err != nil {
 		return err
 	}
-	select {
-	case m.decoding <- struct{}{}:
-		defer func() { <-m.decoding }()
-	case <-time.After(maxDecodeWait):
-		// Reject the PushTelemetry request, because it has waited too long for the decoding of other requests. The
-		// client sends its metrics again after its push interval.
-		return kerr.ThrottlingQuotaExceeded
-	case <-ctx.Done():
-		return ctx.Err()
+	if err := m.awaitDecoder(ctx); err != nil {
+		return err
 	}
+	defer func() { <-m.decoding }()
 	data, err := decode(req, &s, m.options.MaxBytes)
 	if err != nil {
 		m.options.Logger.Warn("Rejected the metrics of a client",
@@ -131,6 +125,25 @@ func (m *Manager) Push(ctx context.Context, c Client, req *kmsg.PushTelemetryReq
 		f.add(data, &c)
 	}
 	return nil
+}
+
+// awaitDecoder acquires m.decoding. It returns THROTTLING_QUOTA_EXCEEDED if other pushes hold it for too long. The
+// client then sends its metrics again after its push interval.
+func (m *Manager) awaitDecoder(ctx context.Context) error {
+	// On a busy machine, the timer below can expire before the select begins, which then chooses a case at random.
+	select {
+	case m.decoding <- struct{}{}:
+		return nil
+	default:
+	}
+	select {
+	case m.decoding <- struct{}{}:
+		return nil
+	case <-time.After(maxDecodeWait):
+		return kerr.ThrottlingQuotaExceeded
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 // admit determines the client's metrics subscription and calls decide, which accepts or rejects the telemetry request.

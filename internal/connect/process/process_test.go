@@ -4,6 +4,7 @@ package process
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +22,7 @@ import (
 	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/admission/admissiontest"
 	"moldau.dev/moldau/internal/base/httperror"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/subprocess"
 	"moldau.dev/moldau/internal/client/access"
 	"moldau.dev/moldau/internal/connect/task"
@@ -301,12 +303,10 @@ func TestValuesAndErrorsCrossTheSocket(t *testing.T) {
 func TestBusyTaskPausesForTheAdmissionControl(t *testing.T) {
 	t.Parallel()
 	runner := newTestRunner(func(o *Options) { o.Admission = admissiontest.NewBusy(0.001) })
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), must.Timeout)
 	defer cancel()
-	if err := runner.Run(ctx, specOf("busy"), &recorder{}); err != nil {
-		t.Error(err)
-	}
-	if runner.opts.Admission.Stats().Kinds[admission.Connect].Held == 0 {
-		t.Error("the task was not held back")
+	// The task ends after its first pause, which on a busy machine may be one of the operating system.
+	for runner.opts.Admission.Stats().Kinds[admission.Connect].Held == 0 {
+		must.OK(t, cmp.Or(runner.Run(ctx, specOf("busy"), &recorder{}), ctx.Err()))
 	}
 }
