@@ -225,6 +225,7 @@ nav:
           - internals/adr/0025-diskless-topics.md
           - internals/adr/0026-delay-topics.md
           - internals/adr/0027-share-backoff-and-expiry.md
+          - internals/adr/0028-verdicts.md
       - File formats:
           - internals/formats/README.md
           - internals/formats/log.md

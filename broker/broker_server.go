@@ -304,6 +304,7 @@ func (b *brokerServer) startShareCoordinator() {
 		Config:      s.settings.Broker,
 		GroupConfig: s.settings.Group,
 		TopicConfig: s.settings.Topic,
+		Decide:      s.authorizer.Decide,
 		Logger:      s.logger,
 	})
 	s.tasks.Go("share coordinator", b.shares.Run)

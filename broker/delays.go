@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"path/filepath"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -49,6 +50,12 @@ func (b *brokerServer) delayCalls() []cluster.StoreCall {
 	status := func(_ context.Context, rc *request.Context, _ struct{}) (all []delaytag.PartitionStatus, _ error) {
 		mayDescribe := func(topic string) bool { return rc.Allows(kmsg.ACLOperationDescribe, request.Topic(topic)) }
 		rc.Wait(func() { all = b.delays.Status(mayDescribe) })
+		for i := range all {
+			// A reader of the records needs the target, because the console applies its masks to them.
+			if p := &all[i]; !mayDescribe(p.Target) && !rc.Allows(kmsg.ACLOperationRead, request.Topic(p.Topic)) {
+				p.Problem, p.Target = strings.ReplaceAll(p.Problem, p.Target, delaytag.Hidden), delaytag.Hidden
+			}
+		}
 		return all, nil
 	}
 	list := func(ctx context.Context, rc *request.Context, args delaytag.ListArgs) (page delaytag.Page, err error) {

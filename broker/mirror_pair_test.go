@@ -117,8 +117,12 @@ type savedValues []string
 
 func (v *savedValues) Commit() error { return nil }
 
-func (v *savedValues) Save(r *kgo.Record, _ bool) error {
-	*v = append(*v, string(r.Value))
+func (v *savedValues) Save(r *kgo.Record, kind admin.DiscardKind) error {
+	if kind == admin.DiscardCommitted {
+		*v = append(*v, string(r.Value))
+	} else {
+		*v = append(*v, string(kind)+" "+string(r.Value))
+	}
 	return nil
 }
 
@@ -322,6 +326,10 @@ func TestSkippedRecordsAreCounted(t *testing.T) {
 	must.Get(source.kadm.DeleteRecords(t.Context(), offsetInA(3)))(t)
 	standby.Broker(1).Start()
 	standby.await("a", "the gap is counted", func(p mirrortag.Partition) bool { return p.Skipped == 2 && p.End == 4 })
+	standby.Broker(1).Restart()
+	if got := standby.failover().Topics[0].Partitions[0].Skipped; got != 2 {
+		t.Errorf("after a restart, the failover reports %d skipped offsets, want 2", got)
+	}
 }
 
 func TestLocalProducerWithTheIDOfAMirroredOneLosesNothing(t *testing.T) {
@@ -575,14 +583,19 @@ func TestCommitFromBeforeAFailbackIsReplaced(t *testing.T) {
 	want := kadm.Offset{Topic: "a", At: 1, LeaderEpoch: standby.Records("a", 3)[0].LeaderEpoch, Metadata: "new"}
 	must.OK(t, standby.kadm.CommitAllOffsets(t.Context(), "g", kadm.Offsets{"a": {0: want}}))
 	source.Produce("a", "late 0", "late 1")
+	source.commit("g", 2)
 	source.follow(standby, "late 0", "late 1")
-	for _, stale := range []int64{1, 2} {
-		source.commit("g", stale)
+	awaitSourceOffset := func() {
 		must.Eventually(t, "the source's offset returns", func() bool {
 			got := must.Get(source.kadm.FetchOffsets(t.Context(), "g"))(t)["a"][0]
 			return got.At == want.At && got.LeaderEpoch == want.LeaderEpoch && got.Metadata == want.Metadata
 		})
 	}
+	awaitSourceOffset()
+	source.commit("g", 1)
+	awaitSourceOffset()
+	source.commit("g", 2)
+	source.awaitProblem("has also consumed in this cluster")
 }
 
 func TestTargetIsNotPromotedWithoutItsDelayTopic(t *testing.T) {

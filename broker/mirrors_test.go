@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -23,7 +24,7 @@ type testMirror struct {
 	mirrortag.Selection
 	t     *testing.T
 	spec  mirrortag.Spec
-	saved int
+	saved []admin.DiscardKind
 }
 
 func newTestMirror(standby, source *testNode) *testMirror {
@@ -58,18 +59,24 @@ func (m *testMirror) await(end int64, halt mirrortag.Halt) {
 
 func (m *testMirror) Commit() error { return nil }
 
-func (m *testMirror) Save(*kgo.Record, bool) error {
-	m.saved++
+func (m *testMirror) Save(_ *kgo.Record, kind admin.DiscardKind) error {
+	m.saved = append(m.saved, kind)
 	return nil
 }
 
 func (m *testMirror) failback(force bool, wantSaved int) {
 	m.t.Helper()
 	request := admin.FailbackRequest{Selection: m.Selection, Spec: &m.spec, Force: force}
+	m.saved = nil
 	must.OK(m.t, m.Failback(m.t.Context(), must.Get(m.PlanFailback(m.t.Context(), request))(m.t), m))
-	if m.saved != wantSaved {
-		m.t.Errorf("saved %d records, want %d", m.saved, wantSaved)
+	if !slices.Equal(m.saved, slices.Repeat([]admin.DiscardKind{admin.DiscardCommitted}, wantSaved)) {
+		m.t.Errorf("saved records of the kinds %v, want %d committed ones", m.saved, wantSaved)
 	}
+}
+
+func (m *testMirror) failover() {
+	m.t.Helper()
+	must.Get(m.FailoverMirror(m.t.Context(), admin.StopMirrorRequest{Selection: m.Selection}))(m.t)
 }
 
 func TestMirrorHaltsAfterItsSourceIsRestored(t *testing.T) {
@@ -138,7 +145,7 @@ func TestDisklessTopicFailsOverAndBack(t *testing.T) {
 			east.produce("orders", 0, 3)
 			m := startTestMirror(west, east)
 			m.await(3, "")
-			must.Get(m.FailoverMirror(t.Context(), admin.StopMirrorRequest{Selection: m.Selection}))(t)
+			m.failover()
 			east.produce("orders", 100, 2)
 			west.produce("orders", 3, 4)
 			if first, _ := west.firstLog("orders").FirstReference(); first != 3 {
@@ -168,4 +175,59 @@ func TestMirrorWithoutAStoreCopiesADisklessTopicAndRefusesReferences(t *testing.
 	if err == nil || !strings.Contains(err.Error(), "diskless reference") {
 		t.Errorf("appending a reference returned %v", err)
 	}
+}
+
+// offloadOrders moves all records of the topic orders to the object store.
+func (n *testNode) offloadOrders() {
+	n.t.Helper()
+	must.OK(n.t, n.alterTopic("orders", "local.retention.ms", "1"))
+	must.Eventually(n.t, "the records leave the disk", func() bool {
+		log := n.firstLog("orders")
+		return log.LocalLogStartOffset() == log.LogEndOffset()
+	})
+}
+
+func TestFailbackSavesACommitThatOnlyASlowStoreCanRefute(t *testing.T) {
+	t.Parallel()
+	store := memstore.New()
+	east, west := startNode(t), startTieredNode(t, store)
+	east.createTopic("orders", 1, nil)
+	producer := east.client(kgo.TransactionalID("t"))
+	transact(t, producer, "orders", "paid", 1)
+	m := startTestMirror(west, east)
+	m.await(1, "")
+	m.failover()
+	endTransaction(t, producer, kgo.TryCommit)
+	must.OK(t, west.alterTopic("orders", "remote.storage.enable", "true"))
+	west.offloadOrders()
+	store.SetFaults(memstore.Faults{Latency: time.Second})
+	newTestMirror(east, west).failback(false, 1)
+}
+
+func TestCycleWithARecopyKeepsGroupsAndOffersNoDuplicates(t *testing.T) {
+	t.Parallel()
+	east, west := startTieredNode(t, memstore.New()), startTieredNode(t, memstore.New())
+	east.createTopic("orders", 1, nil)
+	east.produce("orders", 0, 3)
+	commitOffset(t, east.client(), "local", "orders", 2)
+	forth := newTestMirror(west, east)
+	forth.spec.Groups.Exclude = []string{"local"}
+	must.OK(t, forth.PutMirror(t.Context(), mirrortag.PutArgs{Spec: forth.spec, Create: true}))
+	forth.await(3, "")
+	forth.failover()
+	east.produce("orders", 100, 1)
+	east.offloadOrders()
+	west.produce("orders", 3, 2)
+
+	back, oldID := newTestMirror(east, west), east.broker.replicas.Image().Topic("orders").ID
+	back.failback(false, 1)
+	must.Get(back.PromoteMirror(t.Context(), admin.StopMirrorRequest{Selection: back.Selection}))(t)
+	if east.broker.replicas.Image().Topic("orders").ID == oldID {
+		t.Fatal("the failback has not copied the topic again")
+	}
+	if got, _ := committedOffset(t, east.client(), "local", "orders"); got != 2 {
+		t.Errorf("the local group has the offset %d, want 2", got)
+	}
+	west.offloadOrders()
+	forth.failback(false, 0)
 }

@@ -1,12 +1,16 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/kafka/extension"
 )
 
 // Progress holds the position of a group in each of its partitions.
@@ -17,6 +21,9 @@ type Progress struct {
 	// Err is the error that prevented fetching the group's offsets. A group that does not exist has no offsets and no
 	// error.
 	Err error
+
+	// Copies holds the partitions whose offsets a mirror has copied from another cluster. Only Moldau reports them.
+	Copies kadm.TopicsSet
 
 	shared kadm.ShareOffsets
 }
@@ -31,14 +38,11 @@ func FetchProgress(ctx context.Context, cl *kgo.Client, groups ...*Group) map[st
 			committing = append(committing, g.Group)
 		}
 	}
-	all, admin := map[string]Progress{}, kadm.NewClient(cl)
-	for name, fetched := range admin.FetchManyOffsets(ctx, committing...) {
-		all[name] = Progress{Offsets: fetched.Fetched, Err: ignoreGroupNotFound(fetched.Err)}
-	}
+	all := fetchCommits(ctx, cl, committing)
 	if len(sharing) == 0 {
 		return all
 	}
-	described, err := admin.DescribeShareGroupOffsets(ctx, sharing...)
+	described, err := kadm.NewClient(cl).DescribeShareGroupOffsets(ctx, sharing...)
 	for _, name := range sharing {
 		result, ok := described[name]
 		if !ok {
@@ -59,6 +63,48 @@ func FetchProgress(ctx context.Context, cl *kgo.Client, groups ...*Group) map[st
 		all[name] = p
 	}
 	return all
+}
+
+// fetchCommits is like kadm.Client.FetchManyOffsets, which drops the tagged fields. A group that the response lacks has
+// an error.
+func fetchCommits(ctx context.Context, cl *kgo.Client, groups []string) map[string]Progress {
+	all, req := map[string]Progress{}, kmsg.NewPtrOffsetFetchRequest()
+	if len(groups) == 0 {
+		return all
+	}
+	for _, name := range groups {
+		g := kmsg.NewOffsetFetchRequestGroup()
+		g.Group = name
+		req.Groups, all[name] = append(req.Groups, g), Progress{Err: kerr.CoordinatorNotAvailable}
+	}
+	for _, shard := range cl.RequestSharded(ctx, req) {
+		if shard.Err != nil {
+			for _, g := range shard.Req.(*kmsg.OffsetFetchRequest).Groups {
+				all[g.Group] = Progress{Err: shard.Err}
+			}
+			continue
+		}
+		for _, g := range shard.Resp.(*kmsg.OffsetFetchResponse).Groups {
+			all[g.Group] = progressOf(&g)
+		}
+	}
+	return all
+}
+
+func progressOf(g *kmsg.OffsetFetchResponseGroup) Progress {
+	progress := Progress{Offsets: kadm.OffsetResponses{}, Err: ignoreGroupNotFound(kerr.ErrorForCode(g.ErrorCode))}
+	for _, t := range g.Topics {
+		for _, p := range t.Partitions {
+			progress.Offsets.Add(kadm.OffsetResponse{Err: kerr.ErrorForCode(p.ErrorCode), Offset: kadm.Offset{
+				Topic: t.Topic, TopicID: t.TopicID, Partition: p.Partition, At: p.Offset, LeaderEpoch: p.LeaderEpoch,
+				Metadata: *cmp.Or(p.Metadata, new(string)),
+			}})
+			if extension.Has(&p.UnknownTags, extension.MirroredOffsetTag) {
+				progress.Copies.Add(t.Topic, p.Partition)
+			}
+		}
+	}
+	return progress
 }
 
 func ignoreGroupNotFound(err error) error {

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -60,8 +62,8 @@ type valueSaver struct {
 	commitErr       error
 }
 
-func (s *valueSaver) Save(r *kgo.Record, isOpen bool) error {
-	if isOpen {
+func (s *valueSaver) Save(r *kgo.Record, kind admin.DiscardKind) error {
+	if kind != admin.DiscardCommitted {
 		s.open = append(s.open, string(r.Value))
 	} else {
 		s.committed = append(s.committed, string(r.Value))
@@ -78,7 +80,7 @@ func TestFailbackSavesAllCommittedRecordsBeforeItTruncates(t *testing.T) {
 	p.east.Produce("orders", "common")
 	p.awaitEnd(p.west, "orders", 3)
 	must.Get(p.standby.FailoverMirror(ctx, admin.StopMirrorRequest{Selection: p.all}))(t)
-	p.begin("open")
+	open := p.begin("open")
 	must.OK(t, client.CommitTransaction(ctx, cutCommitted))
 	must.OK(t, cutAborted.EndTransaction(ctx, kgo.TryAbort))
 	must.OK(t, p.begin("aborted").EndTransaction(ctx, kgo.TryAbort))
@@ -88,13 +90,30 @@ func TestFailbackSavesAllCommittedRecordsBeforeItTruncates(t *testing.T) {
 	old := admin.New(p.east.Client(), admin.Options{})
 	req := admin.FailbackRequest{Selection: p.all, Spec: p.specFor(p.west)}
 	plan := must.Get(old.PlanFailback(ctx, req))(t)
-	p.east.Produce("orders", "after the plan")
+	if plan.Discards[0].Open != 1 {
+		t.Errorf("the plan lacks the open transaction: %+v", plan.Discards)
+	}
+	withTimeout := admin.New(p.east.Client(), admin.Options{RequestTimeout: time.Second})
+	produceOnce := sync.OnceFunc(func() { p.east.Produce("orders", "after the plan") })
+	must.Eventually(t, "the failback refuses the open transaction", func() bool {
+		plan, err := withTimeout.PlanFailback(ctx, req)
+		if err == nil {
+			produceOnce()
+			err = withTimeout.Failback(ctx, plan, new(valueSaver))
+		}
+		if err == nil {
+			t.Fatal("the failback has discarded a record of an open transaction")
+		}
+		return strings.Contains(err.Error(), "has an open transaction in orders-0")
+	})
+	must.OK(t, client.CommitTransaction(ctx, open))
+	plan = must.Get(old.PlanFailback(ctx, req))(t)
 	for _, saver := range []*valueSaver{{commitErr: errors.New("the disk is full")}, {}} {
 		if err := old.Failback(ctx, plan, saver); !errors.Is(err, saver.commitErr) {
 			t.Fatalf("got the error %v, want %v", err, saver.commitErr)
 		}
-		want := []string{"cut and committed", "behind the open one", "after the plan"}
-		if !slices.Equal(saver.committed, want) || !slices.Equal(saver.open, []string{"open"}) {
+		want := []string{"cut and committed", "open", "behind the open one", "after the plan"}
+		if !slices.Equal(saver.committed, want) || len(saver.open) > 0 {
 			t.Fatalf("saved %q as committed and %q as open", saver.committed, saver.open)
 		}
 		plan = must.Get(old.PlanFailback(ctx, req))(t)

@@ -36,7 +36,7 @@ func (r *mirrorRun) measureMirrorFailover(ctx context.Context) error {
 	syncDisks()
 	defer r.startProfiles(ctx)()
 	began := time.Now()
-	if err := r.mirrors(ctx, "failover"); err != nil {
+	if err := r.mirrors(ctx, "failover", "--yes"); err != nil {
 		return err
 	}
 	command := time.Since(began)

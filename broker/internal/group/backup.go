@@ -35,6 +35,9 @@ type SavedOffset struct {
 	// ShareState holds a share group's totals and the states of its records from Offset on. It is nil for a group whose
 	// state is like Kafka's. During a back-off, millions of those records can be complete.
 	ShareState *sharestate.State `json:"-"`
+	// IsPassive is set by a mirror that has no evidence that the group runs in its source. The offset of a consumer
+	// group is then itself a copy from a mirror, and that of a share group has not been seen to change.
+	IsPassive bool `json:",omitempty"`
 }
 
 // SaveCommits returns the committed offsets of all groups that this broker coordinates. It fails unless all their
@@ -47,8 +50,10 @@ func (s *Service) SaveCommits(ctx context.Context) ([]Saved, error) {
 			for partition, c := range shard.offsets.OfTopic(id, name) {
 				// Skip the offsets of a deleted topic. Old brokers wrote offsets without a topic ID.
 				if topic != nil && (c.TopicID.IsZero() || c.TopicID == topic.ID) {
-					saved.Offsets = append(saved.Offsets,
-						SavedOffset{topic.ID, partition, c.Offset, c.LeaderEpoch, c.Metadata, nil})
+					saved.Offsets = append(saved.Offsets, SavedOffset{
+						TopicID: topic.ID, Partition: partition, Offset: c.Offset, LeaderEpoch: c.LeaderEpoch,
+						Metadata: c.Metadata,
+					})
 				}
 			}
 		}

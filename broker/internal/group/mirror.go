@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -26,9 +27,8 @@ var ErrUsedLocally = errors.New("the group has also consumed in this cluster, an
 const offsetsPerWrite = 200
 
 // ImportMirrored stores the offsets that a mirror has read from its source, for a group that this broker coordinates.
-// It skips the topics that are no longer mirrored. It does not change the offsets that local members are using, and
-// does not move back an offset that a local client has committed, except after a failback. For
-// kafka.UnknownOffset, it only renews the retention of the offset that it has stored before.
+// It skips the topics that are no longer mirrored. For kafka.UnknownOffset, it only renews the retention of the offset
+// that it has stored before. The error is ErrUsedLocally if it has kept a conflicting local offset.
 func (s *Service) ImportMirrored(ctx context.Context, saved Saved) error {
 	isTooLong := func(o SavedOffset) bool { return len(o.Metadata) > math.MaxInt16 }
 	if len(saved.Group) > math.MaxInt16 || slices.ContainsFunc(saved.Offsets, isTooLong) {
@@ -45,16 +45,14 @@ func (s *Service) ImportMirrored(ctx context.Context, saved Saved) error {
 			}
 			e.next.Offset, e.next.LeaderEpoch, e.next.Metadata = e.old.Offset, e.old.LeaderEpoch, e.old.Metadata
 		}
-		isSame := e.exists && e.old.Offset == e.next.Offset
-		// After a truncation, the source's offset takes precedence, because a client that is still running can commit
-		// its position among the discarded records. An equal offset is always replaced, because of its metadata.
-		wasTruncated := e.topic.EmptyAtMs == 0
-		isLocal := e.exists && !e.old.IsMirrored && e.old.CommitTimestamp >= e.topic.SinceMs && !wasTruncated
-		switch {
-		case e.topic.State != mirrortag.Mirroring:
+		if e.topic.State != mirrortag.Mirroring {
 			return false
-		case !isSame && (e.isInUse || isLocal && e.old.Offset > e.next.Offset):
-			conflict = ErrUsedLocally
+		}
+		isSame := e.exists && e.old.Offset == e.next.Offset
+		if keepsLocal, isConflict := e.weighLocalOffset(); !isSame && keepsLocal {
+			if isConflict {
+				conflict = ErrUsedLocally
+			}
 			return false
 		}
 		// Write an unchanged offset again from time to time, so that most of its retention remains after a failover.
@@ -72,6 +70,23 @@ type offsetEdit struct {
 	topic           metadata.MirroredTopic
 	old, next       offset.Committed
 	exists, isInUse bool
+	// isCopy is the value of SavedOffset.IsPassive.
+	isCopy bool
+}
+
+// weighLocalOffset decides between a local offset and a different one of the source.
+//
+// An offset that was committed before the topic began to follow the source is replaced, because the group has moved to
+// the source. That is not the case if the source has only a copy, so the group keeps its progress then. The exception
+// is a failback that has discarded what the group may have written after the copy was made.
+func (e *offsetEdit) weighLocalOffset() (keeps, isConflict bool) {
+	isOwn := e.exists && !e.old.IsMirrored
+	isRecent, isAhead := isOwn && e.old.CommitTimestamp >= e.topic.SinceMs, isOwn && e.old.Offset > e.next.Offset
+	if e.isCopy && isAhead && (e.isInUse || isRecent || !e.topic.RewindsGroups) {
+		return true, false
+	}
+	isConflict = e.isInUse || isRecent && (isAhead || e.isCopy)
+	return isConflict, isConflict
 }
 
 // rewriteOffsets stores those of the offsets that accept approves. accept runs on the group's shard.
@@ -106,6 +121,7 @@ func (s *Shard) rewriteOffsets(
 		}
 		key := offset.Key{Group: id, Topic: topic.Name, Partition: o.Partition}
 		e.old, e.exists = s.offsets.Get(key)
+		e.isCopy = o.IsPassive
 		e.next = offset.Committed{
 			Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Metadata: o.Metadata, TopicID: o.TopicID,
 			CommitTimestamp: now.UnixMilli(), ExpireTimestamp: offset.NoExpiry, IsMirrored: true,
@@ -121,21 +137,22 @@ func (o SavedOffset) partition() common.Partition {
 	return common.Partition{TopicID: o.TopicID, Index: o.Partition}
 }
 
-// importShareOffsets sets the start offsets of a share group where they differ.
+// importShareOffsets sets the start offsets of a share group where they differ. It moves an offset back only if the
+// group is known to run in the source.
 func (s *Service) importShareOffsets(ctx context.Context, saved Saved) error {
-	var partitions []common.Partition
+	current, offsets := s.shareSummariesOf(ctx, saved), map[common.Partition]int64{}
+	var conflict error
 	for _, o := range saved.Offsets {
-		partitions = append(partitions, o.partition())
-	}
-	current := s.ShareSummaries(ctx, saved.Group, common.NewAssignment(partitions))
-	offsets := map[common.Partition]int64{}
-	for _, o := range saved.Offsets {
-		summary, ok := current[o.partition()]
-		if !ok || summary.ErrorCode != 0 || summary.StartOffset != int64(o.Offset) {
+		switch summary, ok := current[o.partition()]; {
+		case ok && summary.ErrorCode != 0 && kerr.IsRetriable(kerr.ErrorForCode(summary.ErrorCode)):
+			return kerr.ErrorForCode(summary.ErrorCode)
+		case ok && summary.ErrorCode == 0 && summary.StartOffset > int64(o.Offset) && o.IsPassive:
+			conflict = ErrUsedLocally
+		case !ok || summary.ErrorCode != 0 || summary.StartOffset != int64(o.Offset):
 			offsets[o.partition()] = int64(o.Offset)
 		}
 	}
-	return s.alterMirroredShareOffsets(ctx, saved.Group, offsets)
+	return cmp.Or(s.alterMirroredShareOffsets(ctx, saved.Group, offsets), conflict)
 }
 
 // alterMirroredShareOffsets is like AlterShareOffsets, but skips the topics that have become writable.
@@ -159,26 +176,66 @@ func (s *Service) alterMirroredShareOffsets(ctx context.Context, id string, offs
 	return outcome.Err()
 }
 
-// LimitMirrored moves the offsets of all groups that this broker coordinates back to the given ends of read-only
-// partitions. A group would otherwise skip the records that get these offsets later.
-func (s *Service) LimitMirrored(ctx context.Context, ends []SavedOffset) error {
-	limits := map[common.Partition]kafka.Offset{}
-	for _, end := range ends {
-		limits[end.partition()] = end.Offset
-	}
+// SaveOffsets returns the results of SaveCommits and SaveShareOffsets. After an error, they may be incomplete.
+func (s *Service) SaveOffsets(ctx context.Context) ([]Saved, error) {
 	commits, commitsErr := s.SaveCommits(ctx)
 	shares, sharesErr := s.SaveShareOffsets(ctx)
-	errs := []error{commitsErr, sharesErr}
-	for _, g := range append(commits, shares...) {
+	return append(commits, shares...), errors.Join(commitsErr, sharesErr)
+}
+
+// Subscribers returns the groups of this broker that have members for each of the topics, in no particular order.
+func (s *Service) Subscribers(ctx context.Context, topics []string) (map[string][]string, error) {
+	type subscription struct {
+		group  string
+		topics []string
+	}
+	found, err := collectGroups(ctx, s, func(shard *Shard, id string) (subscription, bool) {
+		g := shard.groups[id]
+		if g.size() == 0 || g.groupType() == Classic && g.protocolType() != "consumer" {
+			return subscription{}, false
+		}
+		isOther := func(topic string) bool { return !g.subscribed(topic) }
+		return subscription{id, slices.DeleteFunc(slices.Clone(topics), isOther)}, true
+	})
+	groups := map[string][]string{}
+	for _, f := range found {
+		for _, topic := range f.topics {
+			groups[topic] = append(groups[topic], f.group)
+		}
+	}
+	return groups, err
+}
+
+// Limit is the highest offset that a group may keep in a read-only partition.
+type Limit struct {
+	TopicID   kafka.UUID
+	Partition int32
+	Offset    kafka.Offset
+	// IsTruncated is true if the records from Offset on are about to be discarded. A share group then forgets which
+	// records after its start offset it has acknowledged, because other records will get these offsets.
+	IsTruncated bool `json:",omitempty"`
+}
+
+// LimitMirrored moves the offsets of all groups that this broker coordinates back to the limits. A group would
+// otherwise skip the records that get these offsets later.
+func (s *Service) LimitMirrored(ctx context.Context, all []Limit) error {
+	limits := map[common.Partition]Limit{}
+	for _, l := range all {
+		limits[common.Partition{TopicID: l.TopicID, Index: l.Partition}] = l
+	}
+	groups, err := s.SaveOffsets(ctx)
+	errs := []error{err}
+	for _, g := range groups {
 		beyond, starts := Saved{Group: g.Group}, map[common.Partition]int64{}
 		for _, o := range g.Offsets {
-			if limit, ok := limits[o.partition()]; ok && o.Offset > limit {
-				o.Offset, o.LeaderEpoch = limit, kafka.NoLeaderEpoch
-				beyond.Offsets, starts[o.partition()] = append(beyond.Offsets, o), int64(limit)
+			if limit, ok := limits[o.partition()]; ok && (o.Offset > limit.Offset || g.IsShare && limit.IsTruncated) {
+				o.Offset, o.LeaderEpoch = min(o.Offset, limit.Offset), kafka.NoLeaderEpoch
+				beyond.Offsets, starts[o.partition()] = append(beyond.Offsets, o), int64(o.Offset)
 			}
 		}
 		if !g.IsShare {
 			errs = append(errs, s.rewriteOffsets(ctx, beyond, func(e *offsetEdit) bool {
+				e.next.IsMirrored, e.next.CommitTimestamp = e.old.IsMirrored, e.old.CommitTimestamp
 				return e.topic.State.IsReadOnly() && e.old.Offset > e.next.Offset
 			}))
 		} else if err := s.alterMirroredShareOffsets(ctx, g.Group, starts); errors.Is(err, ErrUsedLocally) {
@@ -188,4 +245,30 @@ func (s *Service) LimitMirrored(ctx context.Context, ends []SavedOffset) error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// RestoreMirrored stores the offsets that a group had before a failback deleted a topic to copy it again. It skips
+// the partitions in which the group has an offset already, so a repeated call is harmless.
+func (s *Service) RestoreMirrored(ctx context.Context, saved Saved) error {
+	if !saved.IsShare {
+		return s.rewriteOffsets(ctx, saved, func(e *offsetEdit) bool {
+			e.next.IsMirrored, e.next.CommitTimestamp = false, e.topic.SinceMs-1 // The commit precedes the copy.
+			return !e.exists || e.old.TopicID != e.next.TopicID
+		})
+	}
+	current, offsets := s.shareSummariesOf(ctx, saved), map[common.Partition]int64{}
+	for _, o := range saved.Offsets {
+		if summary, ok := current[o.partition()]; !ok || summary.ErrorCode != 0 || summary.StartOffset < 0 {
+			offsets[o.partition()] = int64(o.Offset)
+		}
+	}
+	return s.alterMirroredShareOffsets(ctx, saved.Group, offsets)
+}
+
+func (s *Service) shareSummariesOf(ctx context.Context, saved Saved) map[common.Partition]ShareSummary {
+	var partitions []common.Partition
+	for _, o := range saved.Offsets {
+		partitions = append(partitions, o.partition())
+	}
+	return s.ShareSummaries(ctx, saved.Group, common.NewAssignment(partitions))
 }

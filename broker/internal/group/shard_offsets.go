@@ -14,6 +14,7 @@ import (
 	"moldau.dev/moldau/broker/internal/group/offset"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
 )
 
 // validateCommit returns an error if the client may not commit offsets for the group. A client that does not claim
@@ -168,6 +169,9 @@ func offsetFetchResponse(group string, topics []topicOffsets) kmsg.OffsetFetchRe
 				rp.Offset = int64(c.Offset)
 				rp.LeaderEpoch = int32(c.LeaderEpoch)
 				rp.Metadata = &metadata
+				if c.IsMirrored {
+					rp.UnknownTags.Set(extension.MirroredOffsetTag, nil)
+				}
 			}
 		}
 		resp.Topics = append(resp.Topics, rt)

@@ -32,6 +32,7 @@ type state struct {
 	topicsByID      tree[kafka.UUID, *Topic]
 	partitions      int // partitions is the total number of partitions of all topics.
 	configs         tree[ConfigResource, map[string]string]
+	mirrored        tree[string, *MirroredTopic] // mirrored is decoded from configs.
 	quotas          tree[string, *ClientQuota]
 	nextProducerID  kafka.ProducerID // nextProducerID is -1 until the first block is allocated.
 	acls            tree[kafka.UUID, *AccessControlEntryRecord]
@@ -54,6 +55,7 @@ func EmptyImage() *Image {
 			topicsByName:   tree[string, *Topic]{compare: cmp.Compare[string]},
 			topicsByID:     tree[kafka.UUID, *Topic]{compare: compareUUID},
 			configs:        tree[ConfigResource, map[string]string]{compare: ConfigResource.compare},
+			mirrored:       tree[string, *MirroredTopic]{compare: cmp.Compare[string]},
 			quotas:         tree[string, *ClientQuota]{compare: cmp.Compare[string]},
 			nextProducerID: -1,
 			acls:           tree[kafka.UUID, *AccessControlEntryRecord]{compare: compareUUID},

@@ -41,12 +41,24 @@ type MirroredTopic struct {
 	// IsUntouched is true if the topic was writable before it was frozen, and has not been truncated since. Its open
 	// transactions are then local ones. If the failback is given up, OwnEpoch stays as it was, and may be 0.
 	IsUntouched bool `json:"untouched,omitempty"`
+	// RewindsGroups is true if the last failback has discarded records that local applications wrote to some topic.
+	// Their groups must then go back to the source's offsets, so that they write those records again.
+	RewindsGroups bool `json:"rewindsGroups,omitempty"`
+}
+
+// EndsLocalTransactions reports whether the topic accepts the markers of local transactions although it is read-only.
+// A failback compares the logs only after these transactions have ended.
+func (t *MirroredTopic) EndsLocalTransactions() bool {
+	return t.State == mirrortag.Frozen && t.IsUntouched
 }
 
 // CheckWritable returns POLICY_VIOLATION if the state is read-only.
 func (t *MirroredTopic) CheckWritable(topic string) error {
 	if !t.State.IsReadOnly() {
 		return nil
+	} else if t.State == mirrortag.Unreadable {
+		return kafka.Errorf(kerr.PolicyViolation, "The topic %s is read-only because its mirror state is unreadable. "+
+			"Run the version of Moldau that stored it, or 'moldau mirrors resync NAME --topic %[1]s'.", topic)
 	}
 	return kafka.Errorf(kerr.PolicyViolation, "The topic %s is read-only because the mirror %s copies it from another "+
 		"cluster. Use that cluster, or run 'moldau mirrors promote %[2]s --topic %[1]s'.", topic, t.Mirror)
@@ -56,12 +68,48 @@ func (t *MirroredTopic) CheckWritable(topic string) error {
 type MirrorDetails struct {
 	// TruncateTo holds the new end of each partition in the state Truncating.
 	TruncateTo []kafka.Offset `json:"truncateTo,omitempty"`
+	// OffsetLimits holds the highest offset that a group may keep in each partition. If it is nil, TruncateTo applies.
+	OffsetLimits []kafka.Offset `json:"offsetLimits,omitempty"`
 	// Emptied lists the partitions that had no records when the state Truncating ended.
 	Emptied []int32 `json:"emptied,omitempty"`
 	// LocalConfigs holds the configs that a mirror does not copy, while the topic waits to be copied again.
 	LocalConfigs map[string]string `json:"localConfigs,omitempty"`
+	// KeptOffsets holds the offsets of the local groups, from the deletion of a topic that is copied again until the
+	// groups have them in the new topic.
+	KeptOffsets []KeptOffsets `json:"keptOffsets,omitempty"`
+	// Skipped holds the offsets that the source has deleted before they were copied, by partition.
+	Skipped map[int32]Skipped `json:"skipped,omitempty"`
 	// Outcome is set in the state Stopped.
 	Outcome *mirrortag.Outcome `json:"outcome,omitempty"`
+}
+
+// KeptOffsets holds the offsets of one group in one topic.
+type KeptOffsets struct {
+	Group   string       `json:"group"`
+	IsShare bool         `json:"share,omitempty"`
+	Offsets []KeptOffset `json:"offsets"`
+}
+
+// KeptOffset is a committed offset, or the start offset of a share group.
+type KeptOffset struct {
+	Partition int32        `json:"partition"`
+	Offset    kafka.Offset `json:"offset"`
+	Metadata  string       `json:"metadata,omitempty"`
+}
+
+// Skipped counts offsets of a partition that were never copied. End is the end of the last gap, and AtMs is the Unix
+// time at which that gap was found.
+type Skipped struct {
+	Offsets int64        `json:"offsets"`
+	End     kafka.Offset `json:"end"`
+	AtMs    int64        `json:"atMs"`
+}
+
+// Gap is a range of offsets that the source has deleted before they were copied.
+type Gap struct {
+	Partition int32        `json:"partition"`
+	Start     kafka.Offset `json:"start"`
+	End       kafka.Offset `json:"end"`
 }
 
 // A document is like a mark, but has a config resource of its own and can have any size. Its JSON text is split among
@@ -83,14 +131,34 @@ func (d documents) resource(name string) ConfigResource {
 
 func (d documents) read(im *Image, name string, value any) bool {
 	parts := im.Config(d.resource(name))
+	if len(parts) > 0 {
+		_ = decodeDocument(parts, value) // See readMark.
+	}
+	return len(parts) > 0
+}
+
+func decodeDocument(parts map[string]string, value any) error {
 	var text []byte
 	for i := range len(parts) {
 		text = append(text, parts[strconv.Itoa(i)]...)
 	}
-	if len(parts) > 0 {
-		_ = json.Unmarshal(text, value) // See readMark.
+	return json.Unmarshal(text, value)
+}
+
+// replayMirroredTopic decodes the state of a mirrored topic, if the resource stores one. parts holds its new configs.
+func (d *Delta) replayMirroredTopic(resource ConfigResource, parts map[string]string) {
+	name, ok := strings.CutPrefix(resource.Name, string(topicDocuments))
+	if !ok || resource.Type != ResourceBroker {
+		return
+	} else if len(parts) == 0 {
+		d.next.mirrored = treeRemove(d.next.mirrored, name)
+		return
 	}
-	return len(parts) > 0
+	t := new(MirroredTopic)
+	if err := decodeDocument(parts, t); err != nil || t.State == "" || t.TopicID == "" {
+		t.State = mirrortag.Unreadable
+	}
+	d.next.mirrored = treePut(d.next.mirrored, name, t)
 }
 
 func (d documents) names(im *Image) iter.Seq[string] {
@@ -145,7 +213,7 @@ func (im *Image) Mirror(name string) (*Mirror, error) {
 // MirroredTopic returns the state of a topic. It is zero if the topic does not exist or has never been mirrored.
 func (im *Image) MirroredTopic(name string) MirroredTopic {
 	if t := im.LastMirroredTopic(name); t.State != "" {
-		if topic := im.Topic(name); topic != nil && topic.ID.String() == t.TopicID {
+		if topic := im.Topic(name); topic != nil && (t.TopicID == "" || topic.ID.String() == t.TopicID) {
 			return t
 		}
 	}
@@ -154,12 +222,10 @@ func (im *Image) MirroredTopic(name string) MirroredTopic {
 
 // LastMirroredTopic is like MirroredTopic, but also returns the state of a deleted topic with that name.
 func (im *Image) LastMirroredTopic(name string) MirroredTopic {
-	if im.Config(topicDocuments.resource(name)) == nil {
-		return MirroredTopic{} // This common case does not allocate.
+	if t, ok := treeGet(im.mirrored, name); ok {
+		return *t
 	}
-	var t MirroredTopic
-	topicDocuments.read(im, name, &t)
-	return t
+	return MirroredTopic{}
 }
 
 // StateAtDeletion returns the last state of a mirror's topic that has been deleted, or "". A topic that was deleted in
@@ -252,6 +318,12 @@ type MirroredTopicChange struct {
 	ReplicationFactor int16               `json:"replicationFactor,omitempty"`
 	// Configs, if not nil, holds the configs of a new topic, or else those that mirrortag.IsMirroredConfig selects.
 	Configs map[string]string `json:"configs,omitzero"`
+	// RewindsGroups is as in MirroredTopic. It applies to the changes that end the state Frozen.
+	RewindsGroups bool `json:"rewindsGroups,omitempty"`
+	// Gaps and HasRestoredOffsets apply if the state stays the same. They add to MirrorDetails.Skipped, and clear
+	// MirrorDetails.KeptOffsets. A repeated gap counts once.
+	Gaps               []Gap `json:"gaps,omitempty"`
+	HasRestoredOffsets bool  `json:"restoredOffsets,omitempty"`
 }
 
 // NewMirroredTopicChange returns a change of a topic to a state, on the condition that the topic is as in the image.

@@ -6,6 +6,7 @@ import (
 	"unicode/utf8"
 
 	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/kafka"
 )
 
 func TestMirrorOfAnySizeFitsIntoConfigs(t *testing.T) {
@@ -21,6 +22,19 @@ func TestMirrorOfAnySizeFitsIntoConfigs(t *testing.T) {
 		image = delta.Apply(0, 0)
 		if got := must.Get(image.Mirror("east"))(t).SourceClusterID; got != want {
 			t.Errorf("read %d bytes, want %d", len(got), len(want))
+		}
+	}
+}
+
+func TestUnreadableStateKeepsATopicReadOnly(t *testing.T) {
+	for _, text := range []string{`{"state":`, `{}`, `{"state":"stopped","sinceMs":"soon"}`} {
+		delta, resource := NewDelta(EmptyImage()), topicDocuments.resource("orders")
+		must.OK(t, delta.Replay(&TopicRecord{Name: "orders", TopicID: kafka.UUID{1}}))
+		must.OK(t, delta.Replay(&ConfigRecord{
+			ResourceType: resource.Type, ResourceName: resource.Name, Name: "0", Value: &text,
+		}))
+		if state := delta.Apply(0, 0).MirroredTopic("orders"); state.CheckWritable("orders") == nil {
+			t.Errorf("the topic is writable with the state %s", text)
 		}
 	}
 }

@@ -225,6 +225,7 @@ func (d *Delta) replayConfig(r *ConfigRecord) {
 	} else {
 		configs[r.Name] = *r.Value
 	}
+	d.replayMirroredTopic(resource, configs)
 	if len(configs) == 0 {
 		d.next.configs = treeRemove(d.next.configs, resource)
 		return

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -176,6 +177,12 @@ func (s *Service) identifySource(
 
 // checkCluster returns an error if this cluster cannot run a mirror.
 func (s *Service) checkCluster(ctx context.Context, image *metadata.Image, spec *mirrortag.Spec) error {
+	for _, pattern := range spec.Topics.Include {
+		if name := strings.ReplaceAll(pattern, `\.`, "."); name != "" && s.belongsToOneCluster(name) {
+			return invalid("A mirror cannot copy the topic %.250s, because it holds the state of one cluster. "+
+				"Remove it from the patterns.", name)
+		}
+	}
 	if spec.ACLs && !s.opts.Config.Broker.HasAuthorizer {
 		return invalid("This cluster has no authorizer, so it cannot copy ACLs. Set authorizer.class.name first.")
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -13,6 +14,7 @@ import (
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/internal/base/verdict"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -25,8 +27,14 @@ type probe struct {
 	// err is the first failure. Later steps skip the probe.
 	err                    error
 	sourceStart, sourceEnd kafka.Offset
+	// isr holds the source's in-sync replicas, and isLeader is their verdict on the route. hasDoubt is
+	// true if the source's metadata may have changed nevertheless.
+	isr      []kafka.NodeID
+	isLeader verdict.Verdict
+	hasDoubt bool
 
 	// log is the local log, of which the offsets from start up to end are compared.
+	replica    *replica.Replica
 	log        *storage.Log
 	start, end kafka.Offset
 	// common is the offset up to which the leader epochs of the logs agree. It can be below start.
@@ -34,19 +42,25 @@ type probe struct {
 	// content is the result of comparing the batches before common.
 	content content
 	aborted []mirrortag.Transaction
+	// undecided and lacksStart are as in mirrortag.PartitionDifference.
+	undecided  kafka.Offset
+	lacksStart bool
 }
 
 type content int8
 
 const (
-	// contentUnknown means that retention, compaction or tiering has removed the batch on one side.
+	// contentUnknown means that retention or compaction has removed the batch on one side.
 	contentUnknown content = iota
 	contentSame
 	contentDiffers
 )
 
-func newProbe(log *storage.Log, r route, end kafka.Offset) *probe {
-	return &probe{tp: log.TopicPartition(), route: r, log: log, start: min(log.LogStartOffset(), end), end: end}
+func newProbe(local *replica.Replica, r route, end kafka.Offset) *probe {
+	log := local.Log()
+	return &probe{
+		tp: log.TopicPartition(), route: r, replica: local, log: log, start: min(log.LogStartOffset(), end), end: end,
+	}
 }
 
 // overlaps reports whether both logs still have the offset before common.
@@ -56,7 +70,12 @@ func (p *probe) overlaps() bool { return p.common > max(p.start, p.sourceStart) 
 type leader struct {
 	client *peer.Client
 	id     kafka.NodeID
+	// storeTimeout is how long a read waits for an object store on either side. The probe fails afterwards.
+	storeTimeout time.Duration
 }
+
+// lookupStoreTimeout is the storeTimeout of the lookups that a client waits for. A worker must not wait.
+const lookupStoreTimeout = 10 * time.Second
 
 // askLeaders groups the probes that have not failed by their leaders, and calls ask for all groups concurrently.
 func (s *source) askLeaders(probes []*probe, ask func(leader, []*probe)) {
@@ -66,7 +85,7 @@ func (s *source) askLeaders(probes []*probe, ask func(leader, []*probe)) {
 	}
 	var all sync.WaitGroup
 	for id, group := range groups {
-		all.Go(func() { ask(leader{s.lookups, id}, group) })
+		all.Go(func() { ask(leader{s.lookups, id, lookupStoreTimeout}, group) })
 	}
 	all.Wait()
 }
@@ -99,6 +118,10 @@ func (l leader) ask(
 	return resp, index
 }
 
+func errOpenInSource(offset int64) error {
+	return fmt.Errorf("the source has an open transaction from offset %d on", offset)
+}
+
 func sourceError(code int16) error {
 	if err := kerr.ErrorForCode(code); err != nil {
 		return fmt.Errorf("the source responds with %w", err)
@@ -108,13 +131,29 @@ func sourceError(code int16) error {
 
 // listOffsets sets sourceStart for replica.EarliestTimestamp, and sourceEnd for replica.LatestTimestamp.
 func (l leader) listOffsets(ctx context.Context, probes []*probe, timestamp int64) {
+	timestampOf := func(*probe) int64 { return timestamp }
+	l.lookUpOffsets(ctx, probes, kafka.NoNode, timestampOf, func(p *probe, offset kafka.Offset) bool {
+		if timestamp == replica.EarliestTimestamp {
+			p.sourceStart = offset
+		} else {
+			p.sourceEnd = offset
+		}
+		return offset >= 0 && offset <= maxOffset
+	})
+}
+
+// lookUpOffsets sends ListOffsets with a replica ID. A probe fails if accept returns false for its result.
+func (l leader) lookUpOffsets(
+	ctx context.Context, probes []*probe, as kafka.NodeID, timestampOf func(*probe) int64,
+	accept func(*probe, kafka.Offset) bool,
+) {
 	probes = selectProbes(probes, nil)
 	req := kmsg.NewPtrListOffsetsRequest()
-	req.Version, req.ReplicaID = req.MaxVersion(), int32(kafka.NoNode)
+	req.Version, req.ReplicaID = req.MaxVersion(), int32(as)
 	topics := map[string][]kmsg.ListOffsetsRequestTopicPartition{}
 	for _, p := range probes {
 		topics[p.tp.Topic] = append(topics[p.tp.Topic], kmsg.ListOffsetsRequestTopicPartition{
-			Partition: p.tp.Partition, CurrentLeaderEpoch: int32(p.route.epoch), Timestamp: timestamp,
+			Partition: p.tp.Partition, CurrentLeaderEpoch: int32(p.route.epoch), Timestamp: timestampOf(p),
 		})
 	}
 	for name, partitions := range topics {
@@ -126,18 +165,15 @@ func (l leader) listOffsets(ctx context.Context, probes []*probe, timestamp int6
 	}
 	for _, t := range resp.(*kmsg.ListOffsetsResponse).Topics {
 		for _, got := range t.Partitions {
-			switch p := index[kafka.TopicPartition{Topic: t.Topic, Partition: got.Partition}]; {
-			case p == nil || got.ErrorCode == 0 && (got.Offset < 0 || got.Offset > maxOffset):
-			case timestamp == replica.EarliestTimestamp:
-				p.sourceStart, p.err = kafka.Offset(got.Offset), sourceError(got.ErrorCode)
-			default:
-				p.sourceEnd, p.err = kafka.Offset(got.Offset), sourceError(got.ErrorCode)
+			p := index[kafka.TopicPartition{Topic: t.Topic, Partition: got.Partition}]
+			if p != nil && (got.ErrorCode != 0 || accept(p, kafka.Offset(got.Offset))) {
+				p.err = sourceError(got.ErrorCode)
 			}
 		}
 	}
 }
 
-// compare finds out how much of each local log the source has. It sets all fields of the probes except aborted.
+// compare finds out how much of each local log the source has. It sets the probes' fields up to content.
 func (l leader) compare(ctx context.Context, probes []*probe) {
 	l.listOffsets(ctx, probes, replica.EarliestTimestamp)
 	l.listOffsets(ctx, probes, replica.LatestTimestamp)
@@ -211,40 +247,58 @@ func (p *probe) limitToEpoch(got *kmsg.OffsetForLeaderEpochResponseTopicPartitio
 const (
 	// probesPerFetch limits the size of the responses to read.
 	probesPerFetch = 128
-	// markerBytes is the number of bytes that are read to find the abort markers of a failover.
-	markerBytes = 256 << 10
+	// maxProbeBytes limits such a response, except for its first batch.
+	maxProbeBytes = 32 << 20
 )
 
 // compareBatches compares the batches before common.
 func (l leader) compareBatches(ctx context.Context, probes []*probe) {
-	headers := map[*probe]record.Batch{}
-	probes = selectProbes(probes, func(p *probe) bool {
-		headers[p] = readHeader(p.log, p.common-1)
-		return headers[p] != nil
-	})
-	unread := l.read(ctx, probes, replica.ReadUncommitted,
-		func(p *probe) (kafka.Offset, int) { return p.common - 1, headers[p].ResolvedSize() },
+	headers, deadline := map[*probe]record.Batch{}, time.Now().Add(l.storeTimeout)
+	isDone := func(p *probe) bool { return !errors.Is(p.err, errNotReadable) }
+	for attempt, pending := 0, probes; len(pending) > 0; attempt++ {
+		for _, p := range pending {
+			headers[p], p.err = readHeader(p.replica, p.common-1)
+		}
+		pending = slices.DeleteFunc(slices.Clone(pending), isDone)
+		if len(pending) > 0 && (!time.Now().Before(deadline) || pollPolicy.Wait(ctx, attempt) != nil) {
+			break
+		}
+	}
+	l.read(ctx, selectProbes(probes, func(p *probe) bool { return headers[p] != nil }), replica.ReadUncommitted,
+		func(p *probe) int { return headers[p].ResolvedSize() },
 		func(p *probe, got *kmsg.FetchResponseTopicPartition) {
 			p.content = compareHeaders(headers[p], got.RecordBatches, p.common-1)
 		})
-	for _, p := range unread {
-		p.err = fmt.Errorf("the source returns no records at offset %d", p.common-1)
-	}
 }
 
-// readHeader returns the header of the first batch at or after an offset, or nil if it cannot be read from disk. If
-// that batch is the reference of a diskless topic, the result includes all of it.
-func readHeader(log *storage.Log, offset kafka.Offset) record.Batch {
-	slice, err := log.Read(offset, 1, log.LogEndOffset(), true)
+// readHeader returns the header of the first batch at or after an offset, or nil if retention or compaction has removed
+// it. If that batch is the reference of a diskless topic, the result includes all of it. readHeader does not wait, and
+// returns errNotReadable while the batch is being read from the object store.
+func readHeader(r *replica.Replica, offset kafka.Offset) (record.Batch, error) {
+	slice, err := r.Log().Read(offset, 1, r.Log().LogEndOffset(), true)
+	if errors.Is(err, storage.ErrOffloaded) {
+		var got replica.FetchResult
+		got, err = r.ReadAsLeader(kafka.NoLeaderEpoch, replica.ReadUncommitted, offset, 1)
+		if got.Pending {
+			err = errNotReadable
+		}
+		slice = got.Records
+	}
 	defer slice.Release()
-	if err != nil || slice.Size < record.HeaderSize {
-		return nil
+	if errors.Is(err, kerr.OffsetOutOfRange) || err == nil && slice.Size == 0 {
+		return nil, nil
 	}
 	header := make(record.Batch, min(slice.Size, record.ReferenceSize))
-	if _, err := slice.ReadAt(header, 0); err != nil || header.IsReference() && len(header) < record.ReferenceSize {
-		return nil
+	if err == nil {
+		_, err = slice.ReadAt(header, 0)
 	}
-	return header
+	if err == nil && (len(header) < record.HeaderSize || header.IsReference() && len(header) < record.ReferenceSize) {
+		err = kerr.CorruptMessage
+	}
+	if err != nil {
+		return nil, fmt.Errorf("cannot read the local offset %d: %w", offset, err)
+	}
+	return header, nil
 }
 
 // compareHeaders compares the first batches at or after an offset in two logs.
@@ -278,12 +332,14 @@ func hasSameRecords(local, source record.Batch) bool {
 // hasHoles reports whether compaction has removed records from a batch.
 func hasHoles(b record.Batch) bool { return b.Count() <= b.LastOffsetDelta() }
 
-// findAborted sets aborted for the partitions that have local records after common.
+// findAborted sets aborted and undecided for the partitions that have local records after common. A committed read of
+// an offset lists each aborted transaction that spans it.
 func (l leader) findAborted(ctx context.Context, probes []*probe) {
-	probes = selectProbes(probes, func(p *probe) bool { return p.overlaps() && p.common < min(p.end, p.sourceEnd) })
+	probes = selectProbes(probes, func(p *probe) bool {
+		return p.overlaps() && p.common < p.end && p.content != contentDiffers
+	})
 	for chunk := range slices.Chunk(probes, probesPerFetch) {
-		// A partition has no records to read if the source has an open transaction instead of the markers.
-		l.read(ctx, chunk, replica.ReadCommitted, func(p *probe) (kafka.Offset, int) { return p.common, markerBytes },
+		l.read(ctx, chunk, replica.ReadCommitted, func(*probe) int { return record.HeaderSize },
 			func(p *probe, got *kmsg.FetchResponseTopicPartition) {
 				for _, t := range got.AbortedTransactions {
 					if t.FirstOffset < int64(p.common) {
@@ -296,31 +352,51 @@ func (l leader) findAborted(ctx context.Context, probes []*probe) {
 	}
 }
 
-// read fetches a range of each partition, and calls visit if it gets at least a batch header. A source may leave out
-// the records of all partitions but one, so read repeats the request while it makes progress.
-// It returns the probes for which it has received no batch.
+// read fetches the offset before common from each partition, and calls visit if it gets at least a batch header. The
+// other probes fail. A source may leave out the records of all partitions but one, or may first have to read them from
+// its object store. read therefore repeats the request while it makes progress, and until storeTimeout.
+//
+// If a committed read finds the source's last stable offset below common, read sets undecided and fetches the offset
+// before that one instead, unless a log lacks it.
 func (l leader) read(
 	ctx context.Context, probes []*probe, isolation replica.Isolation,
-	rangeOf func(*probe) (offset kafka.Offset, size int), visit func(*probe, *kmsg.FetchResponseTopicPartition),
-) (unread []*probe) {
-	for before := 0; len(probes) != before; {
-		req, index, done := newFetch(probesPerFetch*markerBytes), fetchIndex[*probe]{}, map[*probe]bool{}
+	sizeOf func(*probe) int, visit func(*probe, *kmsg.FetchResponseTopicPartition),
+) {
+	reasons, deadline := map[*probe]error{}, time.Now().Add(l.storeTimeout)
+	for attempt := 0; len(probes) > 0; {
+		req, index := newFetch(maxProbeBytes), fetchIndex[*probe]{}
 		req.IsolationLevel = int8(isolation)
 		for _, p := range probes {
-			offset, size := rangeOf(p)
-			addToFetch(req, p.tp, p.route, offset, size)
+			addToFetch(req, p.tp, p.route, p.common-p.undecided-1, sizeOf(p))
 			index.put(p.tp, p.route, p)
 		}
 		if resp, _ := l.ask(ctx, req, probes); resp != nil {
 			index.each(resp.(*kmsg.FetchResponse), func(p *probe, got *kmsg.FetchResponseTopicPartition) {
-				p.err = sourceError(got.ErrorCode)
-				if p.err == nil && len(got.RecordBatches) >= record.HeaderSize {
-					done[p] = true
+				p.err, reasons[p] = sourceError(got.ErrorCode), nil
+				switch stable := kafka.Offset(got.LastStableOffset); {
+				case p.err != nil:
+				case len(got.RecordBatches) >= record.HeaderSize:
 					visit(p, got)
+				case isolation == replica.ReadCommitted && stable >= 0 && stable < p.common-p.undecided:
+					p.undecided = p.common - stable
+					if stable > max(p.start, p.sourceStart) {
+						reasons[p] = errOpenInSource(got.LastStableOffset)
+					}
+				default:
+					reasons[p] = fmt.Errorf("the source returns no records at offset %d", p.common-p.undecided-1)
 				}
 			})
 		}
-		before, probes = len(probes), selectProbes(probes, func(p *probe) bool { return !done[p] })
+		before := len(probes)
+		probes = selectProbes(probes, func(p *probe) bool { return reasons[p] != nil })
+		if len(probes) == before {
+			if !time.Now().Before(deadline) || pollPolicy.Wait(ctx, attempt) != nil {
+				break
+			}
+			attempt++
+		}
 	}
-	return probes
+	for _, p := range probes {
+		p.err = reasons[p]
+	}
 }

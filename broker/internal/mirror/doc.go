@@ -7,13 +7,16 @@
 //
 // The unfenced broker with the lowest ID is the coordinator. It copies everything else in rounds (sync.go), and it
 // completes failovers and truncations (finish.go). It asks the leaders for the status of their partitions (status.go).
-// Any broker serves the calls of clients (calls.go).
+// Any broker serves the calls of clients (calls.go). The call Compare (failback.go) serves the drill, the promotion and
+// the failback.
 //
 // Invariants:
 //
 //   - A batch is appended only to a log whose end was found in the source's log, in the source's current leader epoch.
+//   - A response of the source's leader proves nothing until its in-sync replicas have confirmed it (confirm.go).
+//   - The log passes a hole in the source's log only if the hole has held no tombstone that it needs (keys.go).
 //   - The local leader epoch is above the epochs of all mirrored batches.
 //   - Records that the source has lost are discarded only by the call Resume, or by retention.
-//   - No copied group offset is beyond the high watermark.
+//   - No copied group offset is beyond the high watermark. No records are discarded while a group consumes them.
 //   - A topic becomes writable only after all its in-sync replicas have the same mirrored records.
 package mirror

@@ -7,13 +7,16 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/sorts"
+	"moldau.dev/moldau/internal/base/verdict"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
+	"moldau.dev/moldau/internal/kafka/fetch"
 )
 
 // CompareArgs are the arguments of LocalCompare.
@@ -28,8 +31,12 @@ type CompareArgs struct {
 type Comparison struct {
 	Topic string `json:"topic"`
 	mirrortag.PartitionDifference
-	// IsConfirmed is true if both logs were found to have the same batch before Common.
+	// IsConfirmed is true if both logs were found to have the same record at an offset. IsRefuted is true if they were
+	// found to have different ones although their leader epochs agree.
 	IsConfirmed bool `json:"confirmed,omitempty"`
+	IsRefuted   bool `json:"refuted,omitempty"`
+	// ExpiredBeforeMs is as in mirrortag.Difference.
+	ExpiredBeforeMs int64 `json:"expiredBeforeMs,omitempty"`
 	// IsOriginal is true if the partition has records, and the source has not failed over since they were written.
 	IsOriginal bool `json:"original,omitempty"`
 	// Recopy tells why a truncation is not enough.
@@ -57,7 +64,7 @@ func (s *Service) Compare(ctx context.Context, args mirrortag.CompareArgs) ([]mi
 	if local.SourceIDs, err = s.comparedTopics(image, source, &local.Spec, args.Topics); err != nil {
 		return nil, err
 	}
-	found := map[string][]Comparison{}
+	found, began := map[string][]Comparison{}, time.Now()
 	for _, r := range callBrokers(ctx, s, image.UnfencedBrokers(), LocalCompare, local, s.LocalCompare) {
 		if r.err != nil {
 			return nil, unavailable(r.err)
@@ -75,15 +82,21 @@ func (s *Service) Compare(ctx context.Context, args mirrortag.CompareArgs) ([]mi
 			return nil, unavailable(fmt.Errorf("a partition of the topic %s has no leader in this cluster", name))
 		}
 		state := image.MirroredTopic(name)
-		all = append(all, differenceOf(image.Topic(name), state, local.SourceIDs[name], found[name]))
+		d := differenceOf(image.Topic(name), state, local.SourceIDs[name], found[name])
+		d.Verdict = judge(&d, began)
+		all = append(all, d)
 	}
-	return all, nil
+	if args.Consumers {
+		_, err = s.findConsumers(ctx, image, all, nil)
+	}
+	return all, err
 }
 
 // mayFollow reports whether a local topic belongs to a mirror, or could be added to it.
 func mayFollow(image *metadata.Image, mirror string, matches func(string) bool, name string) bool {
 	state := image.MirroredTopic(name)
-	return image.Topic(name) != nil && (state.Mirror == mirror || !state.State.IsReadOnly() && matches(name))
+	isFree := !state.State.IsReadOnly() || state.State == mirrortag.Unreadable
+	return image.Topic(name) != nil && (state.Mirror == mirror || isFree && matches(name))
 }
 
 func errCannotFollow(mirror, topic string) error {
@@ -109,23 +122,54 @@ func (s *Service) comparedTopics(
 	return ids, nil
 }
 
+// isKnownCopy reports whether the IDs show that a local topic and the source's have a common history. Related topics
+// have different IDs after one of them was copied again, and unrelated ones can have the same leader epochs.
+func isKnownCopy(topic *metadata.Topic, state metadata.MirroredTopic, sourceID string) bool {
+	return sourceID == topic.ID.String() || sourceID == state.SourceID
+}
+
 // differenceOf combines the comparisons of all partitions of a topic.
 func differenceOf(
 	topic *metadata.Topic, state metadata.MirroredTopic, sourceID string, partitions []Comparison,
 ) mirrortag.Difference {
 	d := mirrortag.Difference{Topic: topic.Name, State: state.State, SinceMs: state.SinceMs, SourceID: sourceID}
-	// Unrelated topics can have the same leader epochs. Related ones have different IDs after a recopy.
-	isRelated := sourceID == topic.ID.String() || sourceID == state.SourceID ||
+	isRelated := isKnownCopy(topic, state, sourceID) ||
 		slices.ContainsFunc(partitions, func(c Comparison) bool { return c.IsConfirmed })
+	isUnrelated := slices.ContainsFunc(partitions, func(c Comparison) bool { return c.IsRefuted })
 	sorts.SortFunc(partitions, func(a, b Comparison) int { return cmp.Compare(a.Partition, b.Partition) })
 	for _, c := range partitions {
-		if !isRelated {
-			c.Common, c.Aborted, c.Recopy = c.Start, nil, "the source's topic is another one with the same name"
+		switch {
+		case isRelated:
+		case isUnrelated:
+			c.Common, c.UnverifiedEnd, c.Aborted = c.Start, 0, nil
+			c.Recopy = "the source's topic is another one with the same name"
+		default:
+			c.Common, c.UnverifiedEnd, c.Aborted = c.Start, max(c.UnverifiedEnd, c.Common), nil
+			c.Recopy = "the source's topic has another ID, and no record shows that it is a copy"
 		}
 		d.IsOriginal = d.IsOriginal || c.IsOriginal && !state.State.IsReadOnly()
 		d.Recopy, d.Partitions = cmp.Or(d.Recopy, c.Recopy), append(d.Partitions, c.PartitionDifference)
+		d.ExpiredBeforeMs = max(d.ExpiredBeforeMs, c.ExpiredBeforeMs)
 	}
 	return d
+}
+
+// judge returns the Verdict of a Difference whose evidence is from a time.
+func judge(d *mirrortag.Difference, at time.Time) verdict.Verdict {
+	for _, p := range d.Partitions {
+		switch {
+		case p.LacksStart:
+			return verdict.Disprove(at, "%s-%d lacks the source's records before offset %d",
+				d.Topic, p.Partition, p.Start)
+		case p.Common < p.End && d.Recopy == "":
+			return verdict.Disprove(at, "%s-%d differs from the source from offset %d on",
+				d.Topic, p.Partition, p.Common)
+		}
+	}
+	if d.Recopy != "" {
+		return verdict.Disprove(at, "%s must be copied again: %s", d.Topic, d.Recopy)
+	}
+	return verdict.Prove(at)
 }
 
 // LocalCompare compares the partitions that this broker leads with the source.
@@ -141,6 +185,35 @@ func (s *Service) LocalCompare(ctx context.Context, args CompareArgs) (all []Com
 		return nil, err
 	}
 	defer src.close()
+	halts, err := s.newProbes(ctx, image, src, &args)
+	if err != nil {
+		return nil, err
+	}
+	probes := slices.Collect(maps.Keys(halts))
+	src.askLeaders(probes, func(l leader, probes []*probe) {
+		l.compare(ctx, probes)
+		l.findAborted(ctx, probes)
+	})
+	retentions := src.compareStarts(ctx, probes)
+	src.findSharedRecords(ctx, selectProbes(probes, func(p *probe) bool {
+		return !isKnownCopy(image.Topic(p.tp.Topic), image.MirroredTopic(p.tp.Topic), args.SourceIDs[p.tp.Topic])
+	}))
+	src.requireLeaders(ctx, probes)
+	for p, halt := range halts {
+		c, err := p.comparison(image.MirroredTopic(p.tp.Topic), halt)
+		if err != nil {
+			return nil, fmt.Errorf("cannot compare %v: %w", p.tp, err)
+		}
+		c.ExpiredBeforeMs = retentions[p.tp.Topic].expiredBeforeMs
+		all = append(all, c)
+	}
+	return all, nil
+}
+
+// newProbes returns a probe and the current halt for each partition that this broker must compare.
+func (s *Service) newProbes(
+	ctx context.Context, image *metadata.Image, src *source, args *CompareArgs,
+) (map[*probe]mirrortag.Halt, error) {
 	source, err := src.describe(ctx, nil)
 	if err != nil {
 		return nil, err
@@ -150,38 +223,53 @@ func (s *Service) LocalCompare(ctx context.Context, args CompareArgs) (all []Com
 		known = *m.partitions.Load()
 	}
 	for name, id := range args.SourceIDs {
-		topic := image.Topic(name)
+		topic, state := image.Topic(name), image.MirroredTopic(name)
 		if topic == nil || source.topics[name] == nil {
 			return nil, fmt.Errorf("the topic %s has just been deleted", name)
 		}
 		for r, epoch := range s.ledReplicas(topic) {
-			status := statusOf(r, epoch, image.MirroredTopic(name), known[r])
+			// Look at the transactions first. The end that is read afterwards then includes their markers.
+			if open := r.Log().OpenTransactions(); len(open) > 0 && state.EndsLocalTransactions() {
+				return nil, fmt.Errorf("the producer %d has an open transaction in %v; wait for its timeout, or find "+
+					"it with 'moldau transactions list' and abort it", open[0].ProducerID, r.TopicPartition())
+			}
+			status := statusOf(r, epoch, state, known[r])
 			if status.Unreplicated != "" {
 				return nil, fmt.Errorf("%v: %s", r.TopicPartition(), status.Unreplicated)
 			}
-			p := newProbe(r.Log(), route{}, kafka.Offset(status.End))
-			p.route, p.err = source.route(p.tp, id)
-			halts[p] = status.Halt
+			halts[source.locate(newProbe(r, route{}, kafka.Offset(status.End)), id)] = status.Halt
 		}
 	}
-	src.askLeaders(slices.Collect(maps.Keys(halts)), func(l leader, probes []*probe) {
-		l.compare(ctx, probes)
-		l.findAborted(ctx, probes)
-	})
-	for p, halt := range halts {
-		c, err := p.comparison(image.MirroredTopic(p.tp.Topic), halt)
+	return halts, nil
+}
+
+// findSharedRecords looks for a record that shows whether two topics are related, if the batches before the common
+// offsets have not shown that. It stops at the first such record of each topic.
+func (s *source) findSharedRecords(ctx context.Context, probes []*probe) {
+	isDecided := map[string]bool{}
+	for _, p := range probes {
+		isDecided[p.tp.Topic] = isDecided[p.tp.Topic] || p.content != contentUnknown
+	}
+	for _, p := range probes {
+		if isDecided[p.tp.Topic] || !p.overlaps() {
+			continue
+		}
+		topic, err := s.lookUpTopic(ctx, p.tp.Topic, fetch.Options{Uncommitted: true})
 		if err != nil {
-			return nil, fmt.Errorf("cannot compare %v: %w", p.tp, err)
+			p.err = err
+			return
 		}
-		all = append(all, c)
+		r := fetch.Range{Partition: p.tp.Partition, Start: int64(max(p.start, p.sourceStart)), End: int64(p.common)}
+		local := localCursor(ctx, p.replica, r.Start, r.End, nil)
+		p.content, p.err = compareFirstShared(local, sourceCursor(ctx, topic, r))
+		isDecided[p.tp.Topic] = p.content != contentUnknown
 	}
-	return all, nil
 }
 
 // comparison decides what a partition must discard to follow the source.
 func (p *probe) comparison(topic metadata.MirroredTopic, halt mirrortag.Halt) (Comparison, error) {
-	c := Comparison{Topic: p.tp.Topic, IsConfirmed: p.content == contentSame}
-	common, resumeAt := max(p.common, p.start), p.common
+	c := Comparison{Topic: p.tp.Topic, IsConfirmed: p.content == contentSame, IsRefuted: p.content == contentDiffers}
+	common, resumeAt, unverifiedEnd := max(p.common, p.start), p.common, p.sourceStart
 	switch halted, _ := errors.AsType[*haltError](p.err); {
 	case halted != nil && halted.halt == mirrortag.Deleted:
 		common, c.Recopy = p.start, halted.message
@@ -189,11 +277,14 @@ func (p *probe) comparison(topic metadata.MirroredTopic, halt mirrortag.Halt) (C
 		return c, p.err
 	case p.content == contentDiffers:
 		common, p.aborted, c.Recopy = p.start, nil, "the source has other records at the same offsets"
+		unverifiedEnd = p.common // The leader epochs do not show where the logs have diverged.
 	case halt == mirrortag.MissedDeletes:
 		c.Recopy = "the mirror may have missed tombstones or transaction markers"
 	case !p.overlaps() && (topic.State != mirrortag.Mirroring || halt != ""):
 		// The source has deleted the records that could show where the logs have diverged.
 		common, resumeAt = p.start, min(p.start, p.sourceStart)
+	case p.lacksStart:
+		resumeAt = p.sourceStart
 	}
 	// The tier tells discarded records from new ones by their epochs, so the source must be past these epochs.
 	isFixed := p.log.Config().Cleanup.Compact || resumeAt < p.log.LocalLogStartOffset() ||
@@ -207,7 +298,8 @@ func (p *probe) comparison(topic metadata.MirroredTopic, halt mirrortag.Halt) (C
 	c.PartitionDifference = mirrortag.PartitionDifference{
 		Partition: p.tp.Partition, Start: int64(p.start), Common: int64(common), End: int64(p.end),
 		SourceStart: int64(p.sourceStart), SourceEnd: int64(p.sourceEnd), ResumeAt: int64(resumeAt), Aborted: p.aborted,
-		IsRefilled: common > p.start && p.log.MayBeCompactedFrom(resumeAt),
+		Undecided: int64(p.undecided), LacksStart: p.lacksStart, UnverifiedEnd: int64(unverifiedEnd),
+		IsRefilled: common > p.start && (p.lacksStart || p.log.MayBeCompactedFrom(resumeAt)),
 	}
 	return c, nil
 }
@@ -238,9 +330,11 @@ func (s *Service) Resume(ctx context.Context, args mirrortag.ResumeArgs) (none s
 	if err != nil {
 		return none, err
 	}
-	change := metadata.MirrorChange{Mirror: args.Mirror}
+	var frozen []mirrortag.Difference
+	var rewindsGroups bool
 	for _, d := range args.Topics {
 		topic, state := image.Topic(d.Topic), image.MirroredTopic(d.Topic)
+		rewindsGroups = rewindsGroups || state.RewindsGroups && state.State != mirrortag.Frozen
 		if topic == nil || state.State == mirrortag.Truncating || state.State == mirrortag.Mirroring {
 			continue // The client repeats a call that has taken effect.
 		}
@@ -248,11 +342,24 @@ func (s *Service) Resume(ctx context.Context, args mirrortag.ResumeArgs) (none s
 			return none, kafka.Errorf(kerr.InvalidRequest,
 				"The topic %s has changed since it was compared. Run the command again.", d.Topic)
 		}
+		frozen = append(frozen, d)
+		rewindsGroups = rewindsGroups || state.IsUntouched &&
+			slices.ContainsFunc(d.Partitions, func(p mirrortag.PartitionDifference) bool { return p.Common < p.End })
+	}
+	kept, err := s.prepareGroups(ctx, image, frozen)
+	if err != nil {
+		return none, err
+	}
+	change := metadata.MirrorChange{Mirror: args.Mirror}
+	for _, d := range frozen {
 		t := image.NewMirroredTopicChange(d.Topic, "")
+		t.RewindsGroups = rewindsGroups
+		t.Details = &metadata.MirrorDetails{KeptOffsets: kept[d.Topic]}
 		if d.Recopy == "" {
-			t.State, t.SourceID, t.Details = mirrortag.Truncating, d.SourceID, new(metadata.MirrorDetails)
+			t.State, t.SourceID = mirrortag.Truncating, d.SourceID
 			for _, p := range d.Partitions {
 				t.Details.TruncateTo = append(t.Details.TruncateTo, kafka.Offset(max(p.ResumeAt, 0)))
+				t.Details.OffsetLimits = append(t.Details.OffsetLimits, kafka.Offset(max(p.OffsetLimit(), 0)))
 			}
 		}
 		change.Topics = append(change.Topics, t)

@@ -3,7 +3,6 @@ package mirror
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"math"
 	"slices"
 	"time"
@@ -29,7 +28,8 @@ const (
 	maxListed      = 1000
 )
 
-// runFinisher ends the states Stopping and Truncating while this broker is the coordinator.
+// runFinisher ends the states Stopping and Truncating, and restores the offsets of the topics that are copied again,
+// while this broker is the coordinator.
 func (m *mirror) runFinisher(ctx context.Context) {
 	for ; ctx.Err() == nil; m.unfinished.wait(ctx, time.Hour) {
 		deadline := time.Now().Add(stopTimeout)
@@ -51,6 +51,10 @@ func (m *mirror) runFinisher(ctx context.Context) {
 // finish moves the topics whose replicas are ready from Stopping to Stopped, or from Truncating to Mirroring. isOverdue
 // is true after stopTimeout. isDone is true if no topic was in these states.
 func (m *mirror) finish(ctx context.Context, isOverdue bool) (isDone bool, _ error) {
+	restoreErr := m.restoreKeptOffsets(ctx)
+	if restoreErr != nil && !isOverdue {
+		return false, restoreErr
+	}
 	s, image := m.service, m.service.image()
 	var topics []*metadata.Topic
 	for topic, t := range image.TopicsOfMirror(m.name) {
@@ -59,7 +63,7 @@ func (m *mirror) finish(ctx context.Context, isOverdue bool) (isDone bool, _ err
 		}
 	}
 	if len(topics) == 0 {
-		return true, nil
+		return restoreErr == nil, restoreErr
 	}
 	status := s.gather(ctx, image, StatusArgs{Mirror: m.name, Transactions: true})
 	ready := slices.DeleteFunc(slices.Clone(topics), func(topic *metadata.Topic) bool {
@@ -69,7 +73,7 @@ func (m *mirror) finish(ctx context.Context, isOverdue bool) (isDone bool, _ err
 		return false, nil
 	}
 	changes, ends := planFinish(newReporter(m.name, status), ready)
-	if err := s.limitOffsets(ctx, image, ends); err != nil {
+	if err := cmp.Or(s.limitOffsets(ctx, image, ends), restoreErr); err != nil {
 		if !isOverdue {
 			return false, err
 		}
@@ -89,10 +93,14 @@ func (m *mirror) finish(ctx context.Context, isOverdue bool) (isDone bool, _ err
 // planFinish returns the changes that advance the topics, and the offsets from which their records will be new.
 func planFinish(
 	r *reporter, topics []*metadata.Topic,
-) (changes []metadata.MirroredTopicChange, ends []group.SavedOffset) {
+) (changes []metadata.MirroredTopicChange, ends []group.Limit) {
 	for _, topic := range topics {
 		change := r.image.NewMirroredTopicChange(topic.Name, mirrortag.Mirroring)
-		offsets := r.image.MirrorDetails(topic.Name).TruncateTo
+		details := r.image.MirrorDetails(topic.Name)
+		offsets := details.OffsetLimits
+		if offsets == nil {
+			offsets = details.TruncateTo
+		}
 		if r.image.MirroredTopic(topic.Name).State == mirrortag.Stopping {
 			outcome := r.outcome(topic)
 			change.State, change.Details = mirrortag.Stopped, &metadata.MirrorDetails{Outcome: &outcome}
@@ -108,46 +116,11 @@ func planFinish(
 			}
 		}
 		for id, offset := range offsets {
-			ends = append(ends, group.SavedOffset{TopicID: topic.ID, Partition: int32(id), Offset: offset})
+			ends = append(ends, group.Limit{TopicID: topic.ID, Partition: int32(id), Offset: offset})
 		}
 		changes = append(changes, change)
 	}
 	return changes, ends
-}
-
-// LimitArgs are the arguments of LimitOffsets.
-type LimitArgs struct {
-	MetadataOffset kafka.Offset        `json:"metadataOffset"`
-	Ends           []group.SavedOffset `json:"ends"`
-}
-
-func (s *Service) limitOffsets(ctx context.Context, image *metadata.Image, ends []group.SavedOffset) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, stopTimeout)
-	defer cancel()
-	for chunk := range slices.Chunk(ends, offsetsPerCall) {
-		args := LimitArgs{image.Offset(), chunk}
-		for _, r := range callBrokers(ctx, s, image.UnfencedBrokers(), LimitOffsets, args, s.LimitOffsets) {
-			err = cmp.Or(err, r.err)
-		}
-	}
-	if topic := image.Topic(kafka.ConsumerOffsetsTopic); topic != nil {
-		for id, p := range topic.Partitions() {
-			if p.Leader == kafka.NoNode {
-				return fmt.Errorf("%s-%d has no leader", topic.Name, id)
-			}
-		}
-	}
-	return err
-}
-
-// LimitOffsets moves the offsets of the groups that this broker coordinates back to the given ends.
-func (s *Service) LimitOffsets(ctx context.Context, args LimitArgs) (struct{}, error) {
-	ctx, cancel := context.WithTimeout(ctx, stopTimeout)
-	defer cancel()
-	if _, err := s.imageAt(ctx, args.MetadataOffset); err != nil {
-		return struct{}{}, err
-	}
-	return struct{}{}, s.opts.Groups.LimitMirrored(ctx, args.Ends)
 }
 
 // reporter derives the outcome of a failover from a status that includes the transactions.

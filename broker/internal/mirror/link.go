@@ -3,6 +3,7 @@ package mirror
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -12,6 +13,7 @@ import (
 	"moldau.dev/moldau/broker/internal/base/throttle"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/verdict"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 )
@@ -20,6 +22,8 @@ const (
 	// linkInterval is the time between two checks of a link's partitions, and minLinkInterval the least such time.
 	linkInterval    = time.Second
 	minLinkInterval = 100 * time.Millisecond
+	// lookupInterval is the longest time for which a link relies on a list of the source's in-sync replicas.
+	lookupInterval = 30 * time.Second
 )
 
 // link runs one version of a mirror's definition on this broker.
@@ -88,17 +92,24 @@ func (m *mirror) updatePartitions() (copied []ledPartition) {
 	return copied
 }
 
-// assign distributes the partitions among the workers. It asks the source only about those that are not being copied.
+// assign checks the source's leaders, and distributes the partitions among the workers.
 func (l *link) assign(ctx context.Context, led []ledPartition) {
-	var unsettled []ledPartition
-	topics := map[string]bool{}
+	var unsettled, asked []ledPartition
+	var probes []*probe
 	for _, p := range led {
-		if !p.maintain(l) {
-			unsettled, topics[p.tp.Topic] = append(unsettled, p), true
+		if question, isSettled := p.maintain(l); !isSettled {
+			unsettled = append(unsettled, p)
+		} else if question != nil {
+			asked, probes = append(asked, p), append(probes, question)
 		}
+		l.startKeyCheck(ctx, p.partition)
 	}
-	if len(unsettled) > 0 {
-		l.reroute(ctx, unsettled, slices.Collect(maps.Keys(topics)))
+	l.locate(ctx, unsettled, func(p ledPartition, located *probe) {
+		asked, probes = append(asked, p), append(probes, located)
+	})
+	l.source.confirmLeaders(ctx, probes)
+	for i, p := range asked {
+		l.route(ctx, p, probes[i])
 	}
 	tasks := map[*worker][]*task{}
 	for _, p := range led {
@@ -120,20 +131,36 @@ func (l *link) assign(ctx context.Context, led []ledPartition) {
 	l.numWorkers.Store(int64(len(tasks)))
 }
 
-// maintain follows the source's log start offset, and reports whether the link is copying the partition.
-func (p ledPartition) maintain(l *link) bool {
+// maintain follows the source's log start offset, and reports whether the link is copying the partition from a leader
+// that needs no lookup. It then also returns a probe, if it is time to confirm that leader again.
+func (p ledPartition) maintain(l *link) (_ *probe, isSettled bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.isCopying || p.task.epoch != p.epoch || p.task.worker.link != l {
-		return false
+		return nil, false
 	}
 	_ = p.replica.FollowSourceStart(p.sourceStart, p.epoch) // The next append reports the same failure.
-	return !p.task.worker.isSilent()
+	switch {
+	case p.task.worker.isSilent():
+		return nil, false
+	case time.Since(time.UnixMilli(p.isLeader.AtMs)) < linkInterval:
+		return nil, true
+	case p.needsLookup || time.Since(p.locatedAt) > lookupInterval:
+		return nil, false
+	}
+	return &probe{tp: p.tp, route: p.task.route, isr: p.isr}, true
 }
 
-// reroute looks up the source's leaders of the partitions.
-func (l *link) reroute(ctx context.Context, partitions []ledPartition, topics []string) {
-	source, err := l.source.describe(ctx, topics)
+// locate looks up the source's leaders of the partitions, and calls found for those that have one.
+func (l *link) locate(ctx context.Context, partitions []ledPartition, found func(ledPartition, *probe)) {
+	if len(partitions) == 0 {
+		return
+	}
+	topics := map[string]bool{}
+	for _, p := range partitions {
+		topics[p.tp.Topic] = true
+	}
+	source, err := l.source.describe(ctx, slices.Collect(maps.Keys(topics)))
 	for _, p := range partitions {
 		if err != nil {
 			if t := p.currentTask(); t == nil || t.epoch != p.epoch || t.worker.link != l {
@@ -141,21 +168,46 @@ func (l *link) reroute(ctx context.Context, partitions []ledPartition, topics []
 			}
 			continue
 		}
-		r, err := source.route(p.tp, p.sourceID)
-		if err = cmp.Or(source.checkCluster(l.definition), err); err != nil {
+		located := source.locate(&probe{tp: p.tp}, p.sourceID)
+		if err := cmp.Or(source.checkCluster(l.definition), located.err); err != nil {
 			p.setTask(nil, err)
 			continue
 		}
-		w := l.workers[r.leader]
-		if w == nil {
-			w = newWorker(l, r.leader)
-			l.workers[r.leader] = w
-			var workerCtx context.Context
-			workerCtx, w.stop = context.WithCancel(ctx)
-			l.goroutines.Go(func() { w.run(workerCtx) })
-		}
-		p.setTask(&task{p.partition, w, p.epoch, r}, nil)
+		p.mu.Lock()
+		p.locatedAt = time.Now()
+		p.mu.Unlock()
+		found(p, located)
 	}
+}
+
+// route assigns a partition to the worker for the probe's leader, unless that leader has been replaced. Copying from an
+// unconfirmed leader is safe, because it sends only committed records. Only the lag is unknown then.
+func (l *link) route(ctx context.Context, p ledPartition, located *probe) {
+	if located.isLeader.Result == verdict.Disproven {
+		// If the outdated route has come from an isolated broker, the current task may be right.
+		if t := p.currentTask(); t == nil || t.route == located.route || t.worker.link != l {
+			p.setTask(nil, errors.New(located.isLeader.Reason))
+		}
+		l.wake.notify()
+		return
+	}
+	r := located.route
+	w := l.workers[r.leader]
+	if w == nil {
+		w = newWorker(l, r.leader)
+		l.workers[r.leader] = w
+		var workerCtx context.Context
+		workerCtx, w.stop = context.WithCancel(ctx)
+		l.goroutines.Go(func() { w.run(workerCtx) })
+	}
+	p.setTask(&task{p.partition, w, p.epoch, r}, nil)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.isr, p.needsLookup, p.doubt = located.isr, located.hasDoubt, located.isLeader.Reason
+	if located.isLeader.IsProven() {
+		p.isLeader = located.isLeader
+	}
+	p.watchSettings(time.Now())
 }
 
 func (p *partition) currentTask() *task {
@@ -172,7 +224,7 @@ func (p *partition) setTask(t *task, err error) {
 		return
 	}
 	p.observe()
-	p.task, p.isCopying = t, false
+	p.task, p.isCopying, p.isLeader = t, false, verdict.Verdict{}
 	if err != nil {
 		p.fail(err)
 	}

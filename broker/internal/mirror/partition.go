@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -11,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/internal/base/verdict"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -46,7 +48,15 @@ type partition struct {
 	emptyAt time.Time
 	// lastWritten is the timestamp of the last batch. The records that are missing were written after it.
 	lastWritten time.Time
-	skipped     int64
+	deletes     deleteWatch
+
+	// isr holds the source's in-sync replicas from the lookup at locatedAt. needsLookup requests another lookup.
+	isr         []kafka.NodeID
+	locatedAt   time.Time
+	needsLookup bool
+	// isLeader is the last proof that the task's route is current. doubt tells why there is no later one.
+	isLeader verdict.Verdict
+	doubt    string
 }
 
 // task is the order to a worker to copy a partition from one leader of the source, in one local leader epoch.
@@ -76,11 +86,17 @@ func (t *task) do(step func() error) error {
 	return err
 }
 
-// observe updates completeAt from the worker's last response, which has omitted the partition if it was unchanged.
+// observe updates completeAt from the worker's last response, which has omitted the partition if it was unchanged. That
+// response counts only for the time up to the last confirmation of the source's leader.
 func (p *partition) observe() {
-	if p.isCopying && p.replica.Log().LogEndOffset() >= p.sourceEnd {
-		p.completeAt = latest(p.completeAt, time.UnixMilli(p.task.worker.currentAtMs.Load()))
+	if !p.isCopying || p.replica.Log().LogEndOffset() < p.sourceEnd {
+		return
 	}
+	atMs := p.task.worker.currentAtMs.Load()
+	if len(p.isr) > 1 || p.needsLookup {
+		atMs = min(atMs, p.isLeader.AtMs)
+	}
+	p.completeAt = latest(p.completeAt, time.UnixMilli(atMs))
 }
 
 func latest(a, b time.Time) time.Time {
@@ -113,6 +129,8 @@ func (t *task) begin(c *probe) error {
 	switch {
 	case c.err != nil:
 		return c.err
+	case t.deletes.check != keysIdle:
+		return t.deletes.pendingError()
 	case c.content == contentDiffers:
 		return halt(mirrortag.Diverged, "the source has another record at offset %d: %s", c.common-1, causes)
 	case c.common < c.end:
@@ -125,10 +143,8 @@ func (t *task) begin(c *probe) error {
 			return err
 		}
 	}
-	if header := readHeader(c.log, c.end-1); header != nil {
+	if header, _ := readHeader(t.replica, c.end-1); header != nil { // Without it, the lag is only estimated higher.
 		t.noteWritten(header.MaxTimestamp())
-	} else if timestampMs, err := t.replica.TimestampAt(c.end - 1); err == nil && timestampMs > 0 {
-		t.noteWritten(timestampMs) // The last batch is only in the tier, as is usual for an idle diskless topic.
 	}
 	t.sourceStart, t.sourceEnd, t.isCopying, t.err = c.sourceStart, c.sourceEnd, true, nil
 	if !t.isHalted(mirrortag.MissedDeletes) { // Only the next batches can show that this halt has ended.
@@ -140,15 +156,20 @@ func (t *task) begin(c *probe) error {
 // skipTo advances the log to start, because the source has deleted the earlier records.
 func (t *task) skipTo(start kafka.Offset) error {
 	end := t.replica.Log().LogEndOffset()
-	if err := t.replica.SkipMirrored(start, t.epoch); err != nil || end == 0 && t.sourceEnd == kafka.UnknownOffset {
+	if err := t.replica.SkipMirrored(start, t.epoch); err != nil || t.isStarting(end) {
 		return err
 	}
-	t.skipped += int64(start - end)
 	t.mirror.skipped.Add(int64(start - end))
 	t.mirror.logger.Warn("The source has deleted records before they were mirrored",
 		"partition", t.tp.String(), "from", int64(end), "to", int64(start),
 		"hint", "if consumers in this cluster need every record, raise the retention in the source")
 	return nil
+}
+
+// isStarting reports whether a log with the given end has not begun to follow the source. It misses nothing by starting
+// at the source's log start offset.
+func (p *partition) isStarting(end kafka.Offset) bool {
+	return end == 0 && p.sourceEnd == kafka.UnknownOffset
 }
 
 func (p *partition) noteWritten(timestampMs int64) {
@@ -168,7 +189,7 @@ func (t *task) apply(got *kmsg.FetchResponseTopicPartition) error {
 	log := t.replica.Log()
 	wasEmpty := log.LogStartOffset() == log.LogEndOffset()
 	if wasEmpty {
-		t.emptyAt, t.halted = time.Now(), nil
+		t.emptyAt, t.halted, t.deletes.keys = time.Now(), nil, verdict.Verdict{}
 	}
 	acceptsHoles := wasEmpty || t.worker.link.definition.Spec.AllowMissedDeletes
 	for rest := got.RecordBatches; ; {
@@ -211,7 +232,7 @@ func (t *task) checkBatches(batches []byte, acceptsHoles bool) (size int, _ erro
 			return size, fmt.Errorf("waiting for a leader epoch above the source's epoch %d", b.LeaderEpoch())
 		}
 		if !acceptsHoles && (b.BaseOffset() > next || hasHoles(b)) {
-			if err := t.checkDeletesKept(next); err != nil {
+			if err := t.checkHole(next); err != nil {
 				return size, err
 			}
 		}
@@ -220,28 +241,12 @@ func (t *task) checkBatches(batches []byte, acceptsHoles bool) (size int, _ erro
 	}
 }
 
-// checkDeletesKept returns an error if a hole in the source's log may have held a tombstone or a transaction marker
-// that the local records need.
-//
-// The source keeps those for delete.retention.ms after it has removed the records that they apply to. It did that after
-// it had sent these records, and after the tombstone or marker was written.
-func (p *partition) checkDeletesKept(offset kafka.Offset) error {
-	c := p.replica.Log().Config()
-	since := latest(p.emptyAt, latest(p.completeAt, p.lastWritten))
-	if !c.Cleanup.Compact || time.Since(since).Milliseconds() <= c.DeleteRetentionMs {
-		return nil
-	}
-	return halt(mirrortag.MissedDeletes, "the mirror has been behind for longer than delete.retention.ms=%d, so "+
-		"compaction may have removed tombstones or transaction markers from offset %d on", c.DeleteRetentionMs, offset)
-}
-
 // describe adds what is known about the source to a status whose End is set.
 func (p *partition) describe(status *mirrortag.Partition) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.observe()
-	status.SourceEnd, status.Skipped = int64(p.sourceEnd), p.skipped
-	status.CompleteAtMs = max(p.completeAt.UnixMilli(), 0)
+	status.SourceEnd, status.CompleteAtMs = int64(p.sourceEnd), max(p.completeAt.UnixMilli(), 0)
 	switch {
 	case p.halted != nil:
 		status.Halt, status.Error = p.halted.halt, p.halted.message
@@ -252,6 +257,8 @@ func (p *partition) describe(status *mirrortag.Partition) {
 		status.Error = "a quota in the source throttles the mirror"
 	case p.task.worker.isSilent():
 		status.Error = "the source does not respond"
+	case time.Since(time.UnixMilli(p.isLeader.AtMs)) > confirmationLifetime:
+		status.Error = cmp.Or(p.doubt, "the source's replicas have not confirmed their leader")
 	case status.End >= status.SourceEnd:
 		status.Lag = mirrortag.Lag{}
 	default:

@@ -65,6 +65,7 @@ func (s *Service) LocalSync(ctx context.Context, args SyncArgs) (none mirrortag.
 		if _, err := selectTopics(s.image(), args.Selection); err != nil {
 			return none, err
 		}
+		c.Unselected = m.syncStatus.Load().Unselected
 		err = c.run(ctx)
 	}
 	if halted, ok := errors.AsType[*haltError](err); ok {
@@ -108,7 +109,7 @@ func (c *readinessCheck) run(ctx context.Context) error {
 	if err := c.checkCommits(ctx); err != nil {
 		return err
 	}
-	groups, err := c.readGroups(ctx)
+	groups, _, err := c.readGroups(ctx)
 	if err != nil {
 		return err
 	}

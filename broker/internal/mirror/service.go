@@ -15,6 +15,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/semaphore"
 
 	"moldau.dev/moldau/broker/internal/base/throttle"
 	"moldau.dev/moldau/broker/internal/group"
@@ -38,7 +39,10 @@ import (
 type GroupCoordinator interface {
 	PartitionOf(id string) kafka.TopicPartition
 	ImportMirrored(ctx context.Context, saved group.Saved) error
-	LimitMirrored(ctx context.Context, ends []group.SavedOffset) error
+	RestoreMirrored(ctx context.Context, saved group.Saved) error
+	LimitMirrored(ctx context.Context, limits []group.Limit) error
+	SaveOffsets(ctx context.Context) ([]group.Saved, error)
+	Subscribers(ctx context.Context, topics []string) (map[string][]string, error)
 }
 
 // Options configures a Service.
@@ -75,7 +79,8 @@ type Service struct {
 	// clients holds idle clients for the other brokers. Each call has its own, so that none waits behind a slow one.
 	clients chan *peer.Client
 	// mirrors has the running mirrors by name.
-	mirrors locked.Map[string, *mirror]
+	mirrors   locked.Map[string, *mirror]
+	keyChecks *semaphore.Weighted
 }
 
 // maxIdleClients is the capacity of Service.clients.
@@ -87,7 +92,10 @@ func New(opts Options) *Service {
 		opts.Dial = new(net.Dialer).DialContext
 	}
 	opts.Brokers.ClientID = fmt.Sprintf("broker-%d-mirrors", opts.NodeID)
-	s := &Service{opts: opts, changed: newSignal(), clients: make(chan *peer.Client, maxIdleClients)}
+	s := &Service{
+		opts: opts, changed: newSignal(), clients: make(chan *peer.Client, maxIdleClients),
+		keyChecks: semaphore.NewWeighted(concurrentKeyChecks),
+	}
 	s.applied.Store(metadata.EmptyImage())
 	return s
 }

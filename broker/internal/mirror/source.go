@@ -28,6 +28,8 @@ const (
 	maxSourceResponse = 128 << 20
 	// maxSourceBrokers limits the connections to a source.
 	maxSourceBrokers = 1000
+	// maxWitnesses limits the in-sync replicas that are asked to confirm a leader.
+	maxWitnesses = 9
 	// lastFetchByName is the last version of Fetch that needs no topic IDs.
 	lastFetchByName = 12
 )
@@ -84,6 +86,7 @@ type sourceTopic struct {
 	err        error
 	replicas   int
 	partitions []route
+	isrs       [][]kafka.NodeID
 }
 
 // route tells where to fetch a partition. Old sources have the zero topic ID and kafka.NoLeaderEpoch.
@@ -129,7 +132,7 @@ func (s *source) describe(ctx context.Context, topics []string) (*topology, erro
 func newSourceTopic(described *kmsg.MetadataResponseTopic) *sourceTopic {
 	t := &sourceTopic{
 		id: described.TopicID, err: kerr.ErrorForCode(described.ErrorCode),
-		partitions: make([]route, len(described.Partitions)),
+		partitions: make([]route, len(described.Partitions)), isrs: make([][]kafka.NodeID, len(described.Partitions)),
 	}
 	for _, p := range described.Partitions {
 		if p.Partition < 0 || int(p.Partition) >= len(t.partitions) {
@@ -137,6 +140,9 @@ func newSourceTopic(described *kmsg.MetadataResponseTopic) *sourceTopic {
 			break
 		}
 		t.partitions[p.Partition] = route{t.id, kafka.NodeID(p.Leader), kafka.LeaderEpoch(p.LeaderEpoch)}
+		for _, id := range p.ISR[:min(len(p.ISR), maxWitnesses)] {
+			t.isrs[p.Partition] = append(t.isrs[p.Partition], kafka.NodeID(id))
+		}
 		t.replicas = min(cmp.Or(t.replicas, len(p.Replicas)), len(p.Replicas)) // A reassignment adds replicas.
 	}
 	return t
@@ -165,6 +171,17 @@ func (t *topology) checkCluster(m *metadata.Mirror) error {
 	}
 	return halt(mirrortag.OtherCluster, "the source was restored or replaced: its cluster ID is %s instead of %s",
 		t.clusterID, m.SourceClusterID)
+}
+
+// locate sets the route and the in-sync replicas of a probe, or its error. sourceID is the ID of its topic.
+func (t *topology) locate(p *probe, sourceID string) *probe {
+	p.route, p.err = t.route(p.tp, sourceID)
+	if p.err == nil {
+		topic := t.topics[p.tp.Topic]
+		p.isr = topic.isrs[p.tp.Partition]
+		p.hasDoubt = len(p.isr) == 1 && topic.replicas > 1 || p.route.epoch < 0
+	}
+	return p
 }
 
 // route returns the source's leader of a partition of the topic with the given ID.

@@ -22,6 +22,7 @@ var (
 	LocalSync     = brokerMethod[SyncArgs, mirrortag.Readiness]("mirror-local-sync")
 	LocalCompare  = brokerMethod[CompareArgs, []Comparison]("mirror-local-compare")
 	ImportOffsets = brokerMethod[ImportArgs, map[string]ImportFailure]("mirror-import-offsets")
+	LocalGroups   = brokerMethod[GroupsArgs, Groups]("mirror-local-groups")
 	LimitOffsets  = brokerMethod[LimitArgs, struct{}]("mirror-limit-offsets")
 )
 
@@ -78,8 +79,14 @@ func (s *Service) localStatus(image *metadata.Image, args StatusArgs) BrokerStat
 		status.Sync, status.Obstacle, known = *m.syncStatus.Load(), m.obstacle.Load(), *m.partitions.Load()
 	}
 	add := func(topic *metadata.Topic, state metadata.MirroredTopic) {
+		var skipped map[int32]metadata.Skipped
+		if state.State.IsReadOnly() {
+			skipped = image.MirrorDetails(topic.Name).Skipped
+		}
 		for r, epoch := range s.ledReplicas(topic) {
 			p := statusOf(r, epoch, state, known[r])
+			gaps := skipped[p.Partition.Partition]
+			p.Skipped, p.SkippedAtMs = gaps.Offsets, gaps.AtMs
 			if args.Transactions && !state.IsUntouched {
 				p.Open, p.Commits = r.Log().OpenTransactions(), r.Log().LastCommits()
 			}
@@ -188,7 +195,8 @@ func (c *clusterStatus) describe(topic *metadata.Topic, state metadata.MirroredT
 	}
 	for _, p := range c.ofTopic(topic) {
 		t.Lag = t.Lag.Add(p.Lag)
-		t.Skipped, t.Error = t.Skipped+p.Skipped, cmp.Or(t.Error, p.Error)
+		t.Skipped, t.SkippedAtMs = t.Skipped+p.Skipped, max(t.SkippedAtMs, p.SkippedAtMs)
+		t.Error = cmp.Or(t.Error, p.Error)
 		if all || p.Halt != "" {
 			t.Partitions = append(t.Partitions, p.Partition)
 		}

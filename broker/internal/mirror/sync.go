@@ -31,6 +31,8 @@ type syncer struct {
 	imported map[string][]group.SavedOffset
 	// fullProblems holds the problems from the last round that also copied the settings and ACLs.
 	fullProblems []problem
+	// shareGroups holds what the rounds have seen of the source's share groups.
+	shareGroups map[string]*shareHistory
 }
 
 // problem is a mirrortag.Problem, and its effect on a promotion.
@@ -114,6 +116,8 @@ type round struct {
 	readTime time.Duration
 	status   *clusterStatus
 	problems []problem
+	// unselected is complete only after a round without an error.
+	unselected mirrortag.Unselected
 }
 
 // runRound copies the topics, ACLs and group offsets once. If awaited is not nil, the round waits for the records of
@@ -126,6 +130,11 @@ func (s *syncer) runRound(ctx context.Context, isFull bool, awaited func(topic s
 	r, status := &round{syncer: s, isFull: isFull}, *s.syncStatus.Load()
 	err := r.run(ctx, &status, awaited)
 	r.problems = append(r.problems, s.fullProblems...)
+	if err == nil {
+		status.Unselected = &mirrortag.Unselected{
+			Topics: limitList(r.unselected.Topics), Groups: limitList(r.unselected.Groups),
+		}
+	}
 	if r.topology != nil { // Otherwise keep the problems, because a failover reports them.
 		status.Problems = nil
 		for _, p := range limitList(r.problems) {
@@ -164,14 +173,15 @@ func (r *round) run(ctx context.Context, status *mirrortag.SyncStatus, awaited f
 	}
 	// Read the groups first. The topology then shows whether their offsets may belong to a recreated topic.
 	start := time.Now()
-	groups, groupsErr := r.readGroups(ctx)
+	groups, unselected, groupsErr := r.readGroups(ctx)
 	if r.topology, err = r.source.describe(ctx, nil); err != nil {
 		return err
 	}
 	if err := r.topology.checkCluster(definition); err != nil {
 		return err
 	}
-	r.groups, r.isStopped, r.readTime = groups, definition.IsStopped, time.Since(start)
+	r.groups, r.unselected.Groups = groups, unselected
+	r.isStopped, r.readTime = definition.IsStopped, time.Since(start)
 	if r.isFull {
 		r.fullProblems = nil
 		clear(r.imported)
@@ -186,6 +196,7 @@ func (r *round) run(ctx context.Context, status *mirrortag.SyncStatus, awaited f
 		isComplete = r.awaitEnds(ctx, awaited)
 	}
 	r.copyShareConfigs(ctx)
+	r.trackShareGroups()
 	copied, isCurrent := r.copyGroups(ctx)
 	status.OffsetsAhead = !isComplete && (copied > 0 || status.OffsetsAhead)
 	if isCurrent {

@@ -42,24 +42,33 @@ type sourceGroup struct {
 	// offsets is sorted. It is incomplete if err is set.
 	offsets []kadm.Offset
 	err     error
+	// copies is as in client.Progress.
+	copies kadm.TopicsSet
 	// completed holds a share group's result of advanceShareGroups.
 	completed map[string]int64
 }
 
-// readGroups returns the selected groups that have offsets or members, sorted by name.
-func (s *syncer) readGroups(ctx context.Context) (groups []sourceGroup, _ error) {
+// readGroups returns the selected groups that have offsets or members, and the names of the groups that are not
+// selected. Both are sorted by name.
+func (s *syncer) readGroups(ctx context.Context) (groups []sourceGroup, unselected []string, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*sourceTimeout)
 	defer cancel()
 	listed, err := client.ListGroups(ctx, s.source.client)
 	if err != nil {
-		return nil, fmt.Errorf("cannot read the source's groups: %w", err)
+		return nil, nil, fmt.Errorf("cannot read the source's groups: %w", err)
 	}
-	maps.DeleteFunc(listed, func(name string, _ *client.Group) bool { return name == "" || !s.selectsGroup(name) })
+	delete(listed, "")
+	for _, name := range sorts.SortedKeys(listed) {
+		if !s.selectsGroup(name) {
+			unselected = append(unselected, name)
+			delete(listed, name)
+		}
+	}
 	progress := client.FetchProgress(ctx, s.source.client, slices.Collect(maps.Values(listed))...)
 	completed := s.source.advanceShareGroups(ctx, listed, progress)
 	for _, name := range sorts.SortedKeys(listed) {
 		p, ok := progress[name]
-		g := sourceGroup{Group: listed[name], err: p.Err, completed: completed[name]}
+		g := sourceGroup{Group: listed[name], err: p.Err, copies: p.Copies, completed: completed[name]}
 		if !ok {
 			g.err = kerr.CoordinatorNotAvailable
 		}
@@ -74,7 +83,7 @@ func (s *syncer) readGroups(ctx context.Context) (groups []sourceGroup, _ error)
 			groups = append(groups, g)
 		}
 	}
-	return groups, nil
+	return groups, unselected, nil
 }
 
 // readEnds returns the source's high watermarks of all partitions in the state Mirroring.
@@ -83,15 +92,14 @@ func (r *round) readEnds(ctx context.Context) map[kafka.TopicPartition]*probe {
 	for topic, state := range r.service.image().TopicsOfMirror(r.name) {
 		for id := range topic.Partitions() {
 			if state.State == mirrortag.Mirroring {
-				p := &probe{tp: kafka.TopicPartition{Topic: topic.Name, Partition: id}}
-				p.route, p.err = r.topology.route(p.tp, state.SourceID)
-				ends[p.tp] = p
+				tp := kafka.TopicPartition{Topic: topic.Name, Partition: id}
+				ends[tp] = r.topology.locate(&probe{tp: tp}, state.SourceID)
 			}
 		}
 	}
-	r.source.askLeaders(slices.Collect(maps.Values(ends)), func(l leader, probes []*probe) {
-		l.listOffsets(ctx, probes, replica.LatestTimestamp)
-	})
+	all := slices.Collect(maps.Values(ends))
+	r.source.askLeaders(all, func(l leader, probes []*probe) { l.listOffsets(ctx, probes, replica.LatestTimestamp) })
+	r.source.requireLeaders(ctx, all)
 	return ends
 }
 
@@ -138,7 +146,7 @@ func (r *round) copyGroups(ctx context.Context) (copied int, isCurrent bool) {
 			changed, r.imported[saved.Group] = append(changed, saved), saved.Offsets
 		}
 	}
-	maps.Copy(failed, r.service.importGroups(ctx, changed))
+	maps.Copy(failed, r.service.importGroups(ctx, ImportArgs{Groups: changed}))
 	for _, name := range sorts.SortedKeys(failed) {
 		err := failed[name]
 		p := problem{mirrortag.Problem{
@@ -180,6 +188,7 @@ func (r *round) translateOffsets(g *sourceGroup) (saved group.Saved, isWhole boo
 		saved.Offsets = append(saved.Offsets, group.SavedOffset{
 			TopicID: r.status.image.Topic(o.Topic).ID, Partition: o.Partition, Offset: kafka.Offset(o.At),
 			LeaderEpoch: kafka.LeaderEpoch(o.LeaderEpoch), Metadata: o.Metadata,
+			IsPassive: g.copies.Lookup(o.Topic, o.Partition) || saved.IsShare && !r.shareGroups[saved.Group].isActive,
 		})
 	}
 	return saved, isWhole
@@ -189,6 +198,8 @@ func (r *round) translateOffsets(g *sourceGroup) (saved group.Saved, isWhole boo
 type ImportArgs struct {
 	MetadataOffset kafka.Offset  `json:"metadataOffset"`
 	Groups         []group.Saved `json:"groups"`
+	// IsRestore is true for the offsets that local groups had before their topic was copied again.
+	IsRestore bool `json:"restore,omitempty"`
 }
 
 // ImportFailure tells why offsets of a group were not stored.
@@ -205,9 +216,10 @@ func (f ImportFailure) err() error {
 }
 
 // importGroups sends the offsets to the coordinators of their groups, and returns the failures by group.
-func (s *Service) importGroups(ctx context.Context, groups []group.Saved) map[string]error {
+func (s *Service) importGroups(ctx context.Context, all ImportArgs) map[string]error {
 	ctx, cancel := context.WithTimeout(ctx, importTimeout)
 	defer cancel()
+	groups := all.Groups
 	if len(groups) > 0 && s.image().Topic(kafka.ConsumerOffsetsTopic) == nil {
 		_ = s.opts.CreateTopic(ctx, kafka.ConsumerOffsetsTopic) // After a failure, no group has a coordinator.
 	}
@@ -225,7 +237,7 @@ func (s *Service) importGroups(ctx context.Context, groups []group.Saved) map[st
 	for broker, groups := range byBroker {
 		calls.Go(func() error {
 			for _, chunk := range splitGroups(groups) {
-				args := ImportArgs{image.Offset(), chunk}
+				args := ImportArgs{image.Offset(), chunk, all.IsRestore}
 				r := callBrokers(ctx, s, []kafka.NodeID{broker}, ImportOffsets, args, s.ImportOffsets)[0]
 				mu.Lock()
 				for _, g := range chunk {
@@ -264,13 +276,16 @@ func (s *Service) ImportOffsets(ctx context.Context, args ImportArgs) (map[strin
 	if _, err := s.imageAt(ctx, args.MetadataOffset); err != nil {
 		return nil, unavailable(err)
 	}
-	errs := make([]error, len(args.Groups))
+	errs, store := make([]error, len(args.Groups)), s.opts.Groups.ImportMirrored
+	if args.IsRestore {
+		store = s.opts.Groups.RestoreMirrored
+	}
 	var imports errgroup.Group
 	imports.SetLimit(concurrentImports)
 	for i, g := range args.Groups {
 		imports.Go(func() error {
 			for attempt := 0; ; attempt++ {
-				errs[i] = s.opts.Groups.ImportMirrored(ctx, g)
+				errs[i] = store(ctx, g)
 				isLoading := errors.Is(errs[i], kerr.CoordinatorLoadInProgress)
 				if !isLoading || pause.For(ctx, pollPolicy.Delay(attempt)) != nil {
 					return nil

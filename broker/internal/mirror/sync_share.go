@@ -60,6 +60,31 @@ func (s *source) advanceShareGroups(
 	return completed
 }
 
+// shareHistory is the evidence that a share group runs in the source. Without it, its start offsets may be an old copy
+// of the local ones, which must not move the local group back.
+type shareHistory struct {
+	offsets []kadm.Offset
+	// isActive is true if the group has had members, or has changed its offsets.
+	isActive bool
+}
+
+// trackShareGroups adds the round's share groups to their histories.
+func (r *round) trackShareGroups() {
+	next := map[string]*shareHistory{}
+	for _, g := range r.groups {
+		if g.Type != client.ShareGroup {
+			continue
+		}
+		h := cmp.Or(r.shareGroups[g.Group.Group], new(shareHistory))
+		if g.err == nil {
+			hasMoved := h.offsets != nil && !slices.Equal(h.offsets, g.offsets)
+			h.offsets, h.isActive = g.offsets, h.isActive || hasMoved || g.State != "Empty"
+		}
+		next[g.Group.Group] = h
+	}
+	r.shareGroups = next
+}
+
 // maxRedelivered is the number of completed records per partition that a share group may receive again after a
 // promotion without a warning. It is above Kafka's default maximum for share.partition.max.record.locks.
 const maxRedelivered = 5000

@@ -30,10 +30,22 @@ func (s *Service) topicSelector(spec *mirrortag.Spec) func(string) bool {
 			return !spec.SkipSchemas
 		case name == worker["config"], name == worker["offset"], strings.HasPrefix(name, kafka.SQLPrefix):
 			return !spec.SkipDefinitions
+		case name == "" || s.belongsToOneCluster(name):
+			return false
 		default:
-			return name != "" && !kafka.IsInternal(name, c.AuditTopic, worker["status"]) && matches(name)
+			return matches(name) && (!kafka.IsInternal(name) || spec.Topics.Names(name))
 		}
 	}
+}
+
+// belongsToOneCluster reports whether a topic holds state that has no meaning in another cluster.
+func (s *Service) belongsToOneCluster(name string) bool {
+	c := s.opts.Config.Broker
+	worker := c.HTTP.Connect.Topics
+	isCopied := name == kafka.SchemasTopic || name == worker["config"] || name == worker["offset"] ||
+		strings.HasPrefix(name, kafka.SQLPrefix)
+	return !isCopied && kafka.IsControlTopic(name, c.AuditTopic, worker["status"]) ||
+		strings.HasPrefix(name, mirrortag.DrillPrefix)
 }
 
 // maxPartitions limits what a source can make this cluster create.
@@ -122,8 +134,11 @@ func (r *round) classifyTopics(ctx context.Context, image *metadata.Image) (adde
 		isOwn, former := state.Mirror == r.name, image.StateAtDeletion(r.name, name)
 		switch {
 		case isOwn && (state.State != mirrortag.Mirroring || source.isRecreated(state.SourceID)):
-		case former == mirrortag.Stopped: // This cluster has taken the topic over, and has then deleted it.
-		case !isOwn && former != mirrortag.Frozen && (r.isStopped || !r.selectsTopic(name)):
+		case former == mirrortag.Stopped, // This cluster has taken the topic over, and has then deleted it.
+			!isOwn && former != mirrortag.Frozen && (r.isStopped || !r.selectsTopic(name)):
+			if !r.service.belongsToOneCluster(name) {
+				r.unselected.Topics = append(r.unselected.Topics, name)
+			}
 		case source.err != nil:
 			r.problems = append(r.problems, topicProblem(name, source.err, ""))
 		case isOwn:

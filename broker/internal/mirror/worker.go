@@ -10,10 +10,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/replica/fetcher"
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 )
 
 const (
@@ -70,7 +72,7 @@ type slot struct {
 
 func newWorker(l *link, id kafka.NodeID) *worker {
 	return &worker{
-		link: l, leader: leader{l.source.fetches, id}, wake: newSignal(), core: fetcher.New(time.Second),
+		link: l, leader: leader{client: l.source.fetches, id: id}, wake: newSignal(), core: fetcher.New(time.Second),
 		maxBytes: minFetchBytes, failed: map[*slot]struct{}{}, paused: map[*slot]struct{}{},
 	}
 }
@@ -124,13 +126,14 @@ func (w *worker) compareDue(ctx context.Context) time.Duration {
 	var due []*slot
 	var probes []*probe
 	for s := range w.failed {
-		if log := s.replica.Log(); !s.retryAt.After(time.Now()) {
-			due, probes = append(due, s), append(probes, newProbe(log, s.route, log.LogEndOffset()))
+		if !s.retryAt.After(time.Now()) {
+			due, probes = append(due, s), append(probes, newProbe(s.replica, s.route, s.replica.Log().LogEndOffset()))
 		}
 	}
 	if len(due) > 0 {
 		w.waitingSinceMs.Store(time.Now().UnixMilli())
 		w.leader.compare(ctx, probes)
+		w.recordGaps(ctx, due, probes)
 		w.waitingSinceMs.Store(0)
 	}
 	now, wait := time.Now(), time.Hour
@@ -146,6 +149,42 @@ func (w *worker) compareDue(ctx context.Context) time.Duration {
 		wait = min(wait, s.retryAt.Sub(now))
 	}
 	return max(wait, time.Millisecond)
+}
+
+// recordGaps stores the offsets that the source has deleted before they were copied. A probe fails if that is not
+// possible, because the log keeps no trace of a gap that it has skipped.
+func (w *worker) recordGaps(ctx context.Context, slots []*slot, probes []*probe) {
+	gaps := map[string][]metadata.Gap{}
+	var skipping []*probe
+	for i, p := range probes {
+		if p.err != nil || p.end >= p.sourceStart {
+			continue
+		}
+		slots[i].mu.Lock()
+		if !slots[i].isStarting(p.end) && !slots[i].isHalted(mirrortag.Diverged) {
+			gap := metadata.Gap{Partition: p.tp.Partition, Start: p.end, End: p.sourceStart}
+			gaps[p.tp.Topic], skipping = append(gaps[p.tp.Topic], gap), append(skipping, p)
+		}
+		slots[i].mu.Unlock()
+	}
+	if len(gaps) == 0 {
+		return
+	}
+	service, change := w.link.service, metadata.MirrorChange{Mirror: w.link.name}
+	for name, ofTopic := range gaps {
+		if image := service.image(); image.MirroredTopic(name).State == mirrortag.Mirroring {
+			t := image.NewMirroredTopicChange(name, mirrortag.Mirroring)
+			t.Gaps = ofTopic
+			change.Topics = append(change.Topics, t)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	if err := service.commitAll(ctx, change); err != nil {
+		for _, p := range skipping {
+			p.err = fmt.Errorf("cannot record that the source has deleted uncopied records: %w", err)
+		}
+	}
 }
 
 func (s *slot) state() fetcher.State {

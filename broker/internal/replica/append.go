@@ -72,7 +72,9 @@ func (r *Replica) appendWith(
 ) (Appended, error) {
 	before := r.Log().HighWatermark()
 	epoch, err := r.checkAppend(epoch, acks)
-	if err == nil {
+	if err == nil && as.Origin == record.Coordinator && batch.IsControl() {
+		err = r.checkAcceptsMarkers()
+	} else if err == nil {
 		err = r.CheckWritable()
 	}
 	if err != nil {

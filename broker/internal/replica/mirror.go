@@ -31,10 +31,11 @@ func (r *Replica) lead(epoch kafka.LeaderEpoch, mirrored *metadata.MirroredTopic
 	r.writeMu.RLock()
 	defer r.writeMu.RUnlock()
 	log, image, tp := r.Log(), r.manager.Image(), r.TopicPartition()
+	appendsLocally := mirrored == nil || mirrored.State == mirrortag.Stopped || mirrored.EndsLocalTransactions()
 	switch {
-	case mirrored == nil, mirrored.State == mirrortag.Stopped && mirrored.OwnEpoch == 0:
+	case mirrored == nil, appendsLocally && mirrored.OwnEpoch == 0:
 		return log.Lead(epoch)
-	case mirrored.State == mirrortag.Stopped:
+	case appendsLocally:
 		start, err := log.Lead(epoch)
 		if err != nil {
 			return start, err
@@ -65,14 +66,22 @@ func (r *Replica) CheckWritable() error {
 	}
 }
 
+// checkAcceptsMarkers is like CheckWritable for the marker of a local transaction.
+func (r *Replica) checkAcceptsMarkers() error {
+	if mirrored := r.mirrored.Load(); mirrored != nil && mirrored.EndsLocalTransactions() {
+		return nil
+	}
+	return r.CheckWritable()
+}
+
 // MarkerError converts the error from appending a local transaction's marker, in case a failback has made the partition
-// read-only. While the failback can still be given up, the coordinator must try again. After that, the other cluster's
-// marker decides and the result is nil, because an error would block the transactional ID.
+// read-only. A failback truncates a log only after its local transactions have ended. A marker that arrives later
+// therefore has no records there, and the result is nil, because an error would block the transactional ID.
 func (r *Replica) MarkerError(err error) error {
 	switch mirrored := r.mirrored.Load(); {
 	case mirrored == nil || !errors.Is(err, kerr.PolicyViolation):
 		return err
-	case mirrored.IsUntouched:
+	case mirrored.IsUntouched, mirrored.State == mirrortag.Unreadable, !mirrored.State.IsReadOnly():
 		return kerr.NotLeaderForPartition
 	default:
 		return nil

@@ -57,7 +57,7 @@ func (r *Replica) Observe(from kafka.Offset) observed.Partition {
 	}
 	if c := log.Config(); c.Cleanup.Delete {
 		retention := time.Duration(min(c.RetentionMs, math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
-		p.Retention = observed.Retention{Time: retention, Bytes: c.RetentionBytes, SizeBytes: r.totalSize()}
+		p.Retention = observed.Retention{Time: retention, Bytes: c.RetentionBytes, SizeBytes: r.TotalSize()}
 	}
 	r.readers.Describe(now, &p)
 	return p

@@ -71,8 +71,8 @@ type RemoteRecords struct {
 // SetTier enables tiered storage. It must be called before the first call of Apply.
 func (m *Manager) SetTier(t Tier) { m.tier = t }
 
-// totalSize returns the size of the log in bytes, including its offloaded records.
-func (r *Replica) totalSize() int64 {
+// TotalSize returns the size of the log in bytes, including its offloaded records.
+func (r *Replica) TotalSize() int64 {
 	size := r.Log().Size()
 	if r.manager.resolver != nil {
 		references, _ := r.Log().References() // After an error, the size is too low.

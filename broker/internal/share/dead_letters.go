@@ -1,6 +1,7 @@
 package share
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strconv"
@@ -14,6 +15,8 @@ import (
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/share/sharepartition"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/acl"
+	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
@@ -60,7 +63,12 @@ func (p *partition) writeToDLQ(dead []sharepartition.DeadLetters) {
 		log := p.opts.Logger.With("group", p.key.Group, "partition", p.replica.TopicPartition().String(),
 			"offset", int64(max(b.written, dead[0].FirstOffset)),
 			"queue", p.opts.GroupConfig(p.key.Group).DeadLetterQueueTopicName, "error", err)
-		if isTemporary(err) {
+		if errors.Is(err, errAuthorDenied) {
+			log.Warn("Records are waiting because the author of the dead-letter settings lacks a permission", "hint",
+				"grant the permission, or let a user who has it set "+config.DeadLetterAuthorKey+" on the group")
+			b.awaitAuthorization()
+			continue
+		} else if isTemporary(err) {
 			log.Warn("Records are waiting because their dead-letter queue is unavailable", "hint",
 				"make sure that the dead-letter topic is writable, and has leaders and min.insync.replicas in-sync "+
 					"replicas, or configure another topic for the group")
@@ -80,6 +88,9 @@ func (p *partition) writeToDLQ(dead []sharepartition.DeadLetters) {
 // tryWrite makes one attempt to write the records to the dead-letter queue, resuming where the previous attempt failed.
 func (b *dlqWriter) tryWrite(dead []sharepartition.DeadLetters) error {
 	group := b.opts.GroupConfig(b.key.Group)
+	if err := b.authorize(group); err != nil {
+		return err
+	}
 	if err := b.findQueue(group.DeadLetterQueueTopicName); err != nil {
 		return err
 	}
@@ -100,6 +111,39 @@ func (b *dlqWriter) tryWrite(dead []sharepartition.DeadLetters) error {
 		}
 	}
 	return nil
+}
+
+var errAuthorDenied = errors.New("the author of the group's dead-letter settings is not authorized")
+
+// authorize checks that the author of the group's settings could move the records without the broker. It runs for each
+// write, because the group can subscribe to more topics, and the author can lose permissions. Settings from before the
+// cluster had an authorizer, or from an earlier release, have no author.
+func (b *dlqWriter) authorize(group *config.Group) error {
+	author := group.Queue.DeadLetterAuthor
+	if author.Principal == "" || group.DeadLetterQueueTopicName == "" {
+		return nil
+	}
+	check := func(op kmsg.ACLOperation, topic string) error {
+		action := acl.Action{
+			Principal: author.Principal, Host: author.Host, Operation: op,
+			Resource: acl.Resource{Type: kmsg.ACLResourceTypeTopic, Name: topic},
+		}
+		if !b.opts.Decide(action).Allowed {
+			return fmt.Errorf("%w: %s needs %v on the topic %s", errAuthorDenied, author.Principal, op, topic)
+		}
+		return nil
+	}
+	onSource := kmsg.ACLOperationDescribe // A letter without a copy still names its topic.
+	if group.DeadLetterQueueCopyRecordEnable {
+		onSource = kmsg.ACLOperationRead
+	}
+	return cmp.Or(check(onSource, b.replica.TopicPartition().Topic),
+		check(kmsg.ACLOperationWrite, group.DeadLetterQueueTopicName))
+}
+
+// awaitAuthorization returns when the author has the permissions, or after retryTimeout.
+func (b *dlqWriter) awaitAuthorization() {
+	retry(b.ctx, func() bool { return b.authorize(b.opts.GroupConfig(b.key.Group)) == nil })
 }
 
 // canAdd reports whether there is another record to write to the dead-letter queue, and the current batch has room for

@@ -15,6 +15,7 @@ import (
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/share/sharestate"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
@@ -31,7 +32,9 @@ type Options struct {
 	Config      func() *config.Broker
 	GroupConfig func(group string) *config.Group
 	TopicConfig func(topic string) *config.Topic
-	Logger      *slog.Logger
+	// Decide authorizes an action without logging it.
+	Decide func(acl.Action) acl.Decision
+	Logger *slog.Logger
 }
 
 // Partition identifies a partition by topic ID, as the share group APIs do.

@@ -12,8 +12,8 @@ var disklessBugs = []bug{
 	{
 		name:       "ignore the age of a mirror's consolidated records",
 		file:       "mirror/partition.go",
-		right:      "timestampMs > 0",
-		wrong:      "timestampMs > 0 && !PLANTED",
+		right:      "c.end-1); header != nil",
+		wrong:      "c.end-1); header != nil && !PLANTED",
 		simulation: disklessScenario("Failback"),
 		violation:  "missed-deletes",
 	},

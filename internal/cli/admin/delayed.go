@@ -111,13 +111,13 @@ TOPIC is a delay topic or its target. The command needs Read on the delay topic.
 		RunE: t.run(func(ctx context.Context, s *session, args []string) error {
 			req.Topic, req.MaxSize = args[0], s.maxContentSize()
 			records, err := s.admin.ListDelayed(ctx, req)
-			if err != nil {
+			if isFatal(err) {
 				return err
 			}
 			if len(records) == req.Limit && req.Limit > 0 {
 				defer s.env.Notef("More records may be waiting. -n 0 lists all")
 			}
-			return s.writeDelayed(records)
+			return cmp.Or(s.writeDelayed(records), err)
 		}),
 	}
 	addKeyFlags(cmd, &req.Key)

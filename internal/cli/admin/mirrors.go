@@ -103,7 +103,8 @@ topics with the source, reads the last records of each partition and the next re
 each group, and looks up their schemas. It commits a transaction and an offset on a
 temporary topic, which it then deletes.
 
-The mirrored topics and groups do not change. The exit code is 1 if a check fails.`,
+The mirrored topics and groups do not change. The exit code is 1 if a check fails. It is
+4 if no check fails, but the result of one is unknown.`,
 		Example: `  moldau mirrors drill east
   moldau mirrors drill east -o json`,
 	}, runMirrorsDrill)
@@ -117,8 +118,11 @@ func runMirrorsDrill(ctx context.Context, s *session, sel mirrortag.Selection) e
 	table := cmdline.NewTable(s.env, "CHECK", "STATUS", "RESULT")
 	for _, c := range checks {
 		status := s.paintStatus(c.Status)
-		if c.Status == admin.StatusWarning {
+		if c.Status == admin.StatusWarning || c.Status == admin.StatusUnknown {
 			status = s.env.Warn(c.Status)
+		}
+		if err == nil && !c.Verdict.IsProven() {
+			err = cmdline.ErrIncomplete
 		}
 		table.Row(c.Name, status, cmdline.Printable(c.Summary))
 	}

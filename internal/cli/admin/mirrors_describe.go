@@ -96,6 +96,16 @@ func (s *session) mirrorFacts(m *mirrortag.Mirror) *cmdline.Facts {
 	}
 	facts.Add("Topics", formatMirrorFilter(m.Spec.Topics))
 	facts.Add("Groups", formatMirrorFilter(m.Spec.Groups))
+	if u := m.Sync.Unselected; u != nil && !m.IsStopped {
+		for _, names := range []struct {
+			label string
+			list  []string
+		}{{"Other topics", u.Topics}, {"Other groups", u.Groups}} {
+			if len(names.list) > 0 {
+				facts.Add(names.label, cmdline.Printable(abbreviateList(names.list))+" (not copied)")
+			}
+		}
+	}
 	if options := mirrorOptions(&m.Spec); options != "" {
 		facts.Add("Options", options)
 	}

@@ -28,8 +28,9 @@ gets the names as its patterns.
 
 The old source may have records that were never copied. The command shows them, asks for
 confirmation, makes the topics read-only, saves these records to a file, and only then
-discards them. 'moldau produce -i json' reads that file. If the command is interrupted,
-run it again. To move the applications back afterwards, promote the new mirror.`,
+discards them. 'moldau produce -i json' reads that file. Stop the consumers of the topics
+that lose records first. If the command is interrupted, run it again. To move the
+applications back afterwards, promote the new mirror.`,
 		Example: `  moldau mirrors failback west --from kafka.west.example.com:9092 --dry-run
   moldau mirrors failback west --from kafka.west.example.com:9092 --save /var/backups`,
 	}
@@ -156,8 +157,11 @@ func (s *session) writeFailbackPlan(plan *admin.FailbackPlan) error {
 			lines = append(lines, fmt.Sprintf("  and %d more; --dry-run -o json lists them", len(plan.Discards)-i))
 			break
 		}
-		lines = append(lines, fmt.Sprintf("  %s-%d: %s, truncated from offset %d",
-			d.Topic, d.Partition, countDiscarded(d), d.Start))
+		line := fmt.Sprintf("  %s-%d: %s", d.Topic, d.Partition, countDiscarded(d))
+		if d.Start < d.End {
+			line += fmt.Sprintf(", truncated from offset %d", d.Start)
+		}
+		lines = append(lines, line)
 		for _, r := range d.Sample {
 			lines = append(lines, fmt.Sprintf("    offset %d  %s  key %q  value %q",
 				r.Offset, r.Timestamp, r.Key, r.Value))
@@ -167,11 +171,12 @@ func (s *session) writeFailbackPlan(plan *admin.FailbackPlan) error {
 }
 
 func countDiscarded(discards ...admin.Discard) string {
-	var committed, open int64
+	var committed, open, unverified int64
 	var text string
 	for _, d := range discards {
 		committed += d.Committed
 		open += d.Open
+		unverified += d.Unverified
 		if d.IsEstimate {
 			text = "up to "
 		}
@@ -179,6 +184,9 @@ func countDiscarded(discards ...admin.Discard) string {
 	text += human.Count(committed, "record")
 	if open > 0 {
 		text += fmt.Sprintf(" and %d of open transactions", open)
+	}
+	if unverified > 0 {
+		text += fmt.Sprintf(" and %d that the source may have had", unverified)
 	}
 	return text
 }
@@ -190,6 +198,8 @@ func (f *mirrorsFailback) savedLines(plan *admin.FailbackPlan, files []*discardF
 		case committedKind:
 			lines = append(lines, "If you still need these records, append them in the source:",
 				"  moldau produce -i json -f "+human.ShellQuote(file.Path)+" "+f.sourceFlags(plan))
+		case string(admin.DiscardUnverified):
+			lines = append(lines, "The source may have these records, or may have deleted them. Append only lost ones.")
 		case deliveredKind:
 			lines = append(lines, "The source's delay topics normally deliver these too. Append only the missing ones.")
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
@@ -24,7 +25,8 @@ arrived. It then aborts open transactions and makes the topics writable. If you 
 the wait, the mirror keeps running.
 
 The source stays writable. The command checks it again at the end, and fails if a producer
-has written to it in the meantime.`,
+has written to it in the meantime. With --dry-run, the exit code is 0 only if a promotion
+could proceed now.`,
 		Example: `  moldau mirrors promote east --dry-run
   moldau mirrors promote east --topic orders --topic payments`,
 	}
@@ -38,23 +40,26 @@ has written to it in the meantime.`,
 		if isFatal(err) {
 			return err
 		}
+		if r := report.Readiness; r != nil && len(r.Blocked)+len(r.Waiting)+len(r.Consumers) > 0 {
+			err = cmdline.ErrReported
+		}
 		return cmp.Or(s.out.Write(report, func() error { return s.writeLines(promotionLines(report)...) }), err)
 	})
 }
 
 func promotionLines(report *admin.MirrorReport) []string {
-	r, transactions := report.Readiness, indented(report.TransactionFindings())
+	r, findings := report.Readiness, indented(append(report.TransactionFindings(), report.UnselectedFindings()...))
 	if r == nil {
 		title := stopTitle("Promoted", report)
-		return slices.Concat([]string{title}, transactions, definitionLines(report))
+		return slices.Concat([]string{title}, findings, definitionLines(report))
 	}
 	obstacles := slices.Concat(problemLines("It would fail:", r.Blocked),
 		problemLines("It would wait:", slices.Concat(r.Waiting, r.Consumers)))
 	title := "A promotion would make " + reportSize(report) + " writable."
 	if len(obstacles) == 0 {
-		title += " Nothing is missing."
+		title += " Nothing is missing in them."
 	}
-	return slices.Concat([]string{title}, transactions, obstacles)
+	return slices.Concat([]string{title}, findings, obstacles)
 }
 
 func (t *commandGroup) newMirrorsFailover() *cobra.Command {
@@ -62,27 +67,50 @@ func (t *commandGroup) newMirrorsFailover() *cobra.Command {
 		Use:   "failover NAME",
 		Short: "Make the topics writable now, and report what may be missing",
 		Long: `Stop mirroring without contacting the source, abort open transactions, and make the topics
-writable. Consumer groups continue at their copied offsets. The command does not ask for
-confirmation, and you can repeat it. If the source still works, 'moldau mirrors promote'
-loses nothing.
+writable. Consumer groups continue at their copied offsets. The command first shows what may
+be missing, and asks for confirmation. You can repeat it. If the source still works,
+'moldau mirrors promote' loses nothing.
 
 Partitions are copied independently, so a transaction may have arrived in part. The report
 names examples, and its JSON form lists all partitions and transactions.`,
 		Example: `  moldau mirrors failover east --dry-run
-  moldau mirrors failover east`,
+  moldau mirrors failover east --yes`,
 	}
 	dryRun := cmd.Flags().Bool("dry-run", false, "show what may be missing, and keep mirroring")
+	confirm := cmdline.NewConfirmation(t.env, cmd)
 	return t.onMirror(cmd, func(ctx context.Context, s *session, sel mirrortag.Selection) error {
-		report, err := s.admin.FailoverMirror(ctx, admin.StopMirrorRequest{Selection: sel, DryRun: *dryRun})
-		switch {
-		case err != nil:
-			return err
-		case *dryRun:
-			return s.writeMirrorReport(report, "A failover would make "+reportSize(report)+" writable.", nil)
+		if *dryRun {
+			report, err := s.admin.FailoverMirror(ctx, admin.StopMirrorRequest{Selection: sel, DryRun: true})
+			if err != nil {
+				return err
+			}
+			return s.writeMirrorReport(report, failoverPlanTitle(report), nil)
 		}
-		title := stopTitle("Failed over", report)
-		return s.writeMirrorReport(report, title, failoverAdvice(report))
+		if err := s.confirmFailover(ctx, confirm, sel); err != nil {
+			return err
+		}
+		report, err := s.admin.FailoverMirror(ctx, admin.StopMirrorRequest{Selection: sel})
+		if err != nil {
+			return err
+		}
+		return s.writeMirrorReport(report, stopTitle("Failed over", report), failoverAdvice(report))
 	})
+}
+
+func failoverPlanTitle(report *admin.MirrorReport) string {
+	return "A failover would make " + reportSize(report) + " writable."
+}
+
+// confirmFailover shows the report only if the user is asked, because it could delay an automatic failover.
+func (s *session) confirmFailover(ctx context.Context, confirm *cmdline.Confirmation, sel mirrortag.Selection) error {
+	if confirm.WillPrompt() {
+		report, err := s.admin.FailoverMirror(ctx, admin.StopMirrorRequest{Selection: sel, DryRun: true})
+		if err != nil {
+			return err
+		}
+		s.writeNotes(append([]string{failoverPlanTitle(report)}, indented(report.Findings(s.env.Now()))...))
+	}
+	return confirm.Ask(ctx, "Stop the mirror %s, and give up the records that it has not copied?", sel.Mirror)
 }
 
 func (t *commandGroup) newMirrorsReport() *cobra.Command {

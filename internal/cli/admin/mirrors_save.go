@@ -25,7 +25,7 @@ import (
 const partialSuffix = ".partial"
 
 // committedKind is the Kind of the file that is safe to produce again.
-const committedKind = "committed"
+const committedKind = string(admin.DiscardCommitted)
 
 // deliveredKind is the Kind of the file with the records that delay topics have delivered. The source's copy of a delay
 // topic delivers them too.
@@ -44,7 +44,7 @@ type discardSaver struct {
 // discardFile holds the saved records of one kind.
 type discardFile struct {
 	Path string `json:"path"`
-	// Kind is "committed", "uncommitted", "delivered" or "internal". Only the first kind is safe to produce again. For
+	// Kind is an admin.DiscardKind, "delivered" or "internal". Only committedKind is safe to produce again. For
 	// example, a record of _schemas could replace a schema that has got the same ID since the failover.
 	Kind    string `json:"kind"`
 	Records int64  `json:"records"`
@@ -77,13 +77,13 @@ func createDurableDir(fsys vfs.FS, dir string) error {
 }
 
 // Save implements admin.RecordSaver.
-func (s *discardSaver) Save(r *kgo.Record, isOpen bool) (err error) {
-	kind := committedKind
-	if isOpen {
-		kind = "uncommitted"
-	} else if kafka.IsInternal(r.Topic) || admin.IsDelayState(r) {
+func (s *discardSaver) Save(r *kgo.Record, discardKind admin.DiscardKind) (err error) {
+	kind := string(discardKind)
+	switch {
+	case discardKind == admin.DiscardOpen:
+	case kafka.IsControlTopic(r.Topic) || admin.IsDelayState(r):
 		kind = "internal"
-	} else if extension.IsDelayProducer(kafka.ProducerID(r.ProducerID)) {
+	case extension.IsDelayProducer(kafka.ProducerID(r.ProducerID)):
 		kind = deliveredKind
 	}
 	f := s.files[kind]

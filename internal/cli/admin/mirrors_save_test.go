@@ -2,6 +2,7 @@ package admin
 
 import (
 	"bytes"
+	"strings"
 	"testing"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
+	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/client/recordjson"
 	"moldau.dev/moldau/internal/kafka/extension"
 	"moldau.dev/moldau/internal/kafka/queueheader"
@@ -21,7 +23,7 @@ func TestDiscardedRecordsSurviveAPowerFailure(t *testing.T) {
 	saver := must.Get(newDiscardSaver(fsys, "/saved/east", "west", time.Now()))(t)
 	for kind, topic := range map[string]string{"committed": "orders", "uncommitted": "orders", "internal": "_schemas"} {
 		r := &kgo.Record{Topic: topic, Value: []byte("\xff" + kind), Timestamp: time.Now()}
-		must.OK(t, saver.Save(r, kind == "uncommitted"))
+		must.OK(t, saver.Save(r, admin.DiscardKind(strings.Replace(kind, "internal", "committed", 1))))
 	}
 	must.OK(t, saver.Commit())
 	saver.close()
@@ -45,7 +47,7 @@ func TestDelayedDeliveriesAreNotSavedForProducingAgain(t *testing.T) {
 		{Topic: "later", Key: []byte("__delay.outbox")},
 		{Topic: "later", Headers: []kgo.RecordHeader{{Key: queueheader.Receipt, Value: []byte("0")}}},
 	} {
-		must.OK(t, saver.Save(r, false))
+		must.OK(t, saver.Save(r, admin.DiscardCommitted))
 	}
 	if saver.files[committedKind] != nil || len(saver.files) != 2 {
 		t.Errorf("got the files %v, want only delivered and internal", saver.files)

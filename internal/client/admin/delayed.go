@@ -234,6 +234,9 @@ type DelayedRecord struct {
 
 // ListDelayed returns the waiting records that are due first, in that order. It needs Read on the delay topic. It looks
 // for a key in all partitions, because the partitioners of clients differ.
+//
+// Any user can create a delay topic for a target. If the target has several, each one that cannot be read is therefore
+// only a partial failure.
 func (cl *Client) ListDelayed(ctx context.Context, req ListDelayedRequest) (_ []DelayedRecord, err error) {
 	defer convertError(&err)
 	topics, err := cl.ListDelayTopics(ctx, req.Topic)
@@ -241,32 +244,46 @@ func (cl *Client) ListDelayed(ctx context.Context, req ListDelayedRequest) (_ []
 		return nil, withoutResult(err)
 	}
 	records := []DelayedRecord{}
+	var failed failures
 	for _, t := range topics {
-		described, err := client.DescribeTopic(ctx, cl.kgo, t.Topic, false)
-		if err != nil {
-			return nil, err
+		records, err = cl.addDelayed(ctx, records, &t, req)
+		failed.add(err, "list the records in %s", t.Topic)
+	}
+	if len(failed) == len(topics) {
+		return nil, firstError(nil, failed)
+	}
+	return records, failed.partialError()
+}
+
+// addDelayed adds the records of one delay topic to a sorted list. It returns the list also after an error.
+func (cl *Client) addDelayed(
+	ctx context.Context, records []DelayedRecord, t *DelayTopic, req ListDelayedRequest,
+) ([]DelayedRecord, error) {
+	described, err := client.DescribeTopic(ctx, cl.kgo, t.Topic, false)
+	if err != nil {
+		return records, err
+	}
+	for _, p := range described.Partitions {
+		args := delaytag.ListArgs{Topic: t.Topic, Partition: p.Partition, Key: req.Key}
+		args.Limit = cmp.Or(req.Limit, delayedPageRecords)
+		var found []DelayedRecord
+		for hasMore := true; hasMore; {
+			page, err := cl.readDelayedPage(ctx, p.Leader, args)
+			if err != nil {
+				return records, fmt.Errorf("partition %d: %w", p.Partition, err)
+			}
+			for _, r := range page.Records {
+				found = append(found, DelayedRecord{
+					t.Topic, p.Partition, r.Offset, t.Target, r.Due,
+					newContent(r.Key, req.MaxSize), newContent(r.Value, req.MaxSize),
+				})
+			}
+			args.Cursor, hasMore = page.Next, page.Next != nil && (req.Limit == 0 || len(found) < req.Limit)
 		}
-		for _, p := range described.Partitions {
-			args := delaytag.ListArgs{Topic: t.Topic, Partition: p.Partition, Key: req.Key}
-			args.Limit = cmp.Or(req.Limit, delayedPageRecords)
-			for n, hasMore := 0, true; hasMore; {
-				page, err := cl.readDelayedPage(ctx, p.Leader, args)
-				if err != nil {
-					return nil, fmt.Errorf("list the records in %s-%d: %w", t.Topic, p.Partition, err)
-				}
-				for _, r := range page.Records {
-					records = append(records, DelayedRecord{
-						t.Topic, p.Partition, r.Offset, t.Target, r.Due,
-						newContent(r.Key, req.MaxSize), newContent(r.Value, req.MaxSize),
-					})
-				}
-				n, args.Cursor = n+len(page.Records), page.Next
-				hasMore = page.Next != nil && (req.Limit == 0 || n < req.Limit)
-			}
-			sorts.SortStableFunc(records, func(a, b DelayedRecord) int { return a.Due.Compare(b.Due) })
-			if req.Limit > 0 {
-				records = records[:min(len(records), req.Limit)]
-			}
+		records = append(records, found...)
+		sorts.SortStableFunc(records, func(a, b DelayedRecord) int { return a.Due.Compare(b.Due) })
+		if req.Limit > 0 {
+			records = records[:min(len(records), req.Limit)]
 		}
 	}
 	return records, nil
@@ -294,14 +311,17 @@ func (cl *Client) readDelayedPage(
 }
 
 // CancelDelayed cancels the waiting records with a key, and returns them. The error is ErrNotFound if there is none. A
-// record that became due before its cancellation was written is a partial failure. The user needs Read and Write on the
-// delay topic, and Write on its target.
+// record that became due before its cancellation was written is a partial failure, and so is a delay topic that cannot
+// be read or written. The user needs Read and Write on the delay topic, and Write on its target.
 func (cl *Client) CancelDelayed(ctx context.Context, topic string, key []byte) (_ []DelayedRecord, err error) {
 	defer convertError(&err)
 	key = nonNil(key)
 	records, err := cl.ListDelayed(ctx, ListDelayedRequest{Topic: topic, Key: key})
-	if err != nil {
-		return nil, err
+	var failed failures
+	if multi, ok := errors.AsType[*MultiError](err); ok && len(records) > 0 {
+		failed = multi.Errs
+	} else if err != nil {
+		return nil, withoutResult(err)
 	}
 	if len(records) == 0 {
 		return nil, withHint(notFoundf("no record with the key %.100q is waiting, so nothing was canceled", key),
@@ -312,16 +332,23 @@ func (cl *Client) CancelDelayed(ctx context.Context, topic string, key []byte) (
 		return nil, err
 	}
 	defer producer.Close()
-	var tombstones []*kgo.Record
+	byTopic := map[string][]*kgo.Record{}
 	for _, r := range records {
-		tombstones = append(tombstones, &kgo.Record{Topic: r.Topic, Partition: r.Partition, Key: key})
+		byTopic[r.Topic] = append(byTopic[r.Topic], &kgo.Record{Topic: r.Topic, Partition: r.Partition, Key: key})
 	}
-	ctx, cancel := context.WithTimeout(ctx, cl.opts.RequestTimeout)
-	defer cancel()
-	if err := client.ProduceAll(ctx, producer, tombstones); err != nil {
-		return nil, fmt.Errorf("write to %s for %s: %w", records[0].Topic, records[0].Target, err)
+	target := records[0].Target
+	for _, name := range sorts.SortedKeys(byTopic) {
+		writeCtx, cancel := context.WithTimeout(ctx, cl.opts.RequestTimeout)
+		err := client.ProduceAll(writeCtx, producer, byTopic[name])
+		cancel()
+		if err != nil {
+			failed.add(err, "write to %s for %s", name, target)
+			records = slices.DeleteFunc(records, func(r DelayedRecord) bool { return r.Topic == name })
+		}
 	}
-	var failed failures
+	if len(records) == 0 {
+		return nil, failed[len(failed)-1]
+	}
 	for _, r := range records {
 		if !r.Due.After(cl.opts.Now()) {
 			failed.add(errors.New("the record was already due, and may still reach its target"),

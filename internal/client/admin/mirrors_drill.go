@@ -15,15 +15,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/verdict"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 	"moldau.dev/moldau/internal/kafka/fetch"
 )
-
-// DrillPrefix starts the names of the temporary topic, the group and the transactional ID of a drill. Mirrors do not
-// copy such a topic.
-const DrillPrefix = "__moldau-drill-"
 
 // maxDrillDelay is the lag from which a drill warns, and the time for which a mirror's sync may be overdue.
 const maxDrillDelay = time.Minute
@@ -31,22 +28,56 @@ const maxDrillDelay = time.Minute
 // DrillCheck is the result of one check of a drill.
 type DrillCheck struct {
 	Name string `json:"name"`
-	// Status is StatusPassed, StatusWarning or StatusFailed.
-	Status string `json:"status"`
+	// Status is StatusFailed if Verdict is disproven, and StatusUnknown if it is unknown. Otherwise it is StatusPassed
+	// or StatusWarning.
+	Status  string          `json:"status"`
+	Verdict verdict.Verdict `json:"verdict"`
 	// Summary tells what the check has verified, or names its first problems.
 	Summary  string   `json:"summary"`
 	Failures []string `json:"failures,omitempty"`
-	Warnings []string `json:"warnings,omitempty"`
+	// Unchecked lists what the check could not find out.
+	Unchecked []string `json:"unchecked,omitempty"`
+	Warnings  []string `json:"warnings,omitempty"`
 }
 
 // These are the statuses of a DrillCheck that has not failed.
 const (
 	StatusPassed  = "passed"
 	StatusWarning = "warning"
+	StatusUnknown = "unknown"
 )
 
 func (c *DrillCheck) failf(format string, args ...any) {
 	c.Failures = append(c.Failures, fmt.Sprintf(format, args...))
+}
+
+func (c *DrillCheck) unknownf(format string, args ...any) {
+	c.Unchecked = append(c.Unchecked, fmt.Sprintf(format, args...))
+}
+
+// addError adds the failure of something that applications would do too. If the drill's user lacks a permission, it is
+// unknown whether that would work for them.
+func (c *DrillCheck) addError(err error) {
+	if errors.Is(toError(err), ErrUnauthorized) {
+		c.unknownf("%v", err)
+	} else if err != nil {
+		c.failf("%v", err)
+	}
+}
+
+// conclude sets the verdict and the status of a check that began at a time.
+func (c *DrillCheck) conclude(began time.Time) {
+	c.Verdict, c.Status = verdict.Prove(began), StatusPassed
+	switch {
+	case len(c.Failures) > 0:
+		c.Status, c.Summary = StatusFailed, someOf(c.Failures)
+		c.Verdict = verdict.Disprove(began, "%s", c.Summary)
+	case len(c.Unchecked) > 0:
+		c.Status, c.Summary = StatusUnknown, someOf(c.Unchecked)
+		c.Verdict = verdict.Unknownf("%s", c.Summary)
+	case len(c.Warnings) > 0:
+		c.Status, c.Summary = StatusWarning, someOf(c.Warnings)
+	}
 }
 
 func (c *DrillCheck) warnf(format string, args ...any) {
@@ -64,7 +95,8 @@ type drill struct {
 }
 
 // DrillMirror checks that applications could use this cluster after a failover. The mirror keeps running, and its
-// topics and groups do not change. Failed checks cause an error of kind ErrPartial.
+// topics and groups do not change. Failed checks cause an error of kind ErrPartial. A check whose result is unknown
+// causes no error, so the caller must look at the verdicts.
 func (cl *Client) DrillMirror(ctx context.Context, sel mirrortag.Selection) (checks []DrillCheck, err error) {
 	defer convertError(&err)
 	defer cl.progressDone()
@@ -88,7 +120,8 @@ func (d *drill) run(ctx context.Context) (checks []DrillCheck, _ error) {
 	var failedNames []string
 	for _, step := range []struct {
 		name string
-		run  func(context.Context, *DrillCheck) error
+		// run returns an error if it cannot finish the check.
+		run func(context.Context, *DrillCheck) error
 	}{
 		{"lag", d.checkLag},
 		{"sync", d.checkSync},
@@ -101,18 +134,15 @@ func (d *drill) run(ctx context.Context) (checks []DrillCheck, _ error) {
 		{"users", d.checkUsers},
 	} {
 		d.client.progressf("checking the %s", step.name)
-		c := DrillCheck{Name: step.name, Status: StatusPassed}
-		if err := step.run(ctx, &c); err != nil {
-			c.failf("%v", err)
-		}
-		switch {
-		case ctx.Err() != nil:
+		c, began := DrillCheck{Name: step.name}, d.client.opts.Now()
+		if err := step.run(ctx, &c); ctx.Err() != nil {
 			return nil, ctx.Err()
-		case len(c.Failures) > 0:
-			c.Status, c.Summary = StatusFailed, someOf(c.Failures)
+		} else if err != nil {
+			c.unknownf("%v", err)
+		}
+		c.conclude(began)
+		if c.Status == StatusFailed {
 			failedNames = append(failedNames, c.Name)
-		case len(c.Warnings) > 0:
-			c.Status, c.Summary = StatusWarning, someOf(c.Warnings)
 		}
 		checks = append(checks, c)
 	}
@@ -139,11 +169,13 @@ func (d *drill) checkLag(_ context.Context, c *DrillCheck) error {
 			c.warnf("%s is no longer mirrored", t.Name)
 		case t.State != mirrortag.Mirroring:
 			c.failf("%s is %s", t.Name, t.State)
+		case slices.ContainsFunc(t.Partitions, isHalted):
+			c.failf("%s: %s", t.Name, t.Error)
 		case t.Lag == mirrortag.UnknownLag:
-			c.failf("%s: %s", t.Name, cmp.Or(t.Error, "the lag is unknown"))
+			c.unknownf("%s: %s", t.Name, cmp.Or(t.Error, "the lag is unknown"))
 		case t.Lag.Ms >= maxDrillDelay.Milliseconds():
 			c.warnf("%s is behind (%s)", t.Name, FormatMirrorLag(t.Lag))
-		case t.Skipped > 0:
+		case t.HasSkippedRecently(d.client.opts.Now()):
 			c.warnf("%s has missed %s", t.Name, human.Count(t.Skipped, "offset"))
 		}
 	}
@@ -169,8 +201,15 @@ func MirrorSyncProblems(m *mirrortag.Mirror, now time.Time) (problems []string) 
 }
 
 func (d *drill) checkSync(_ context.Context, c *DrillCheck) error {
-	c.Summary = "topics, settings and group offsets are up to date"
+	age := max(d.client.opts.Now().Sub(time.UnixMilli(d.mirror.Sync.SyncedAtMs)), 0)
+	c.Summary = "topics, settings and group offsets were copied " + human.Duration(age.Round(time.Second)) + " ago"
+	if names := unselectedNames(d.mirror.Sync.Unselected); len(names) > 0 {
+		c.Summary += "; not selected: " + someOf(names)
+	}
 	c.Failures = MirrorSyncProblems(d.mirror, d.client.opts.Now())
+	if d.mirror.IsStopped && d.mirror.Sync.SyncedAtMs == 0 {
+		c.unknownf("the age of the group offsets is unknown")
+	}
 	if d.mirror.Sync.OffsetsAhead {
 		c.warnf("the group offsets are ahead of the records")
 	}
@@ -178,11 +217,12 @@ func (d *drill) checkSync(_ context.Context, c *DrillCheck) error {
 }
 
 func (d *drill) checkSource(ctx context.Context, c *DrillCheck) error {
-	sel := mirrortag.Selection{Mirror: d.mirror.Spec.Name, Topics: d.topics}
-	differences, err := callMirror(ctx, d.client, mirrortag.Compare, mirrortag.CompareArgs{Selection: sel})
+	differences, err := d.client.compareCopies(ctx, d.mirror)
 	for _, difference := range differences {
-		if differs(difference) {
-			c.failf("%s differs from the source", difference.Topic)
+		if v := difference.Verdict; v.Result == verdict.Disproven {
+			c.failf("%s", v.Reason)
+		} else if !v.IsProven() {
+			c.unknownf("%s", unprovenReason(&difference))
 		}
 	}
 	c.Summary = "no divergence in " + human.Count(len(differences), "topic")
@@ -210,9 +250,14 @@ func (d *drill) checkReplicas(ctx context.Context, c *DrillCheck) error {
 // checkWrites uses both coordinators. A standby may never have needed them, so it may be unable to create their topics.
 func (d *drill) checkWrites(ctx context.Context, c *DrillCheck) error {
 	c.Summary = "committed a transaction and an offset on a temporary topic"
+	c.addError(d.tryWrites(ctx, c))
+	return nil
+}
+
+func (d *drill) tryWrites(ctx context.Context, c *DrillCheck) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*d.client.opts.RequestTimeout)
 	defer cancel()
-	name := DrillPrefix + strings.ToLower(rand.Text()[:8])
+	name := mirrortag.DrillPrefix + strings.ToLower(rand.Text()[:8])
 	defer d.cleanUp(ctx, name, c)
 	create := CreateTopicsRequest{Names: []string{name}, Partitions: 1, ReplicationFactor: ClusterDefault}
 	if _, err := d.client.CreateTopics(ctx, create); err != nil {
@@ -279,8 +324,7 @@ func (d *drill) checkUsers(ctx context.Context, c *DrillCheck) error {
 	}
 	users, usersErr := d.client.ListUsers(ctx)
 	if err := cmp.Or(err, usersErr); err != nil {
-		c.warnf("not checked: %v", err)
-		return nil
+		return err
 	}
 	seen := map[string]bool{acl.WildcardPrincipal: true, "User:ANONYMOUS": true}
 	for _, u := range users {

@@ -30,9 +30,7 @@ func (d *drill) readEachTopic(ctx context.Context, c *DrillCheck, read func(*fet
 			topic.OnDeleted = func(fetch.Range) {} // Retention continues during a drill.
 			err = read(topic, ranges)
 		}
-		if err != nil {
-			c.failf("%v", err)
-		}
+		c.addError(err)
 	}
 }
 

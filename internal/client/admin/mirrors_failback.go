@@ -60,7 +60,7 @@ func (cl *Client) PlanFailback(ctx context.Context, req FailbackRequest) (_ *Fai
 		return nil, invalidf("%w", err)
 	}
 	cl.progressf("comparing the topics with the source")
-	args := mirrortag.CompareArgs{Selection: req.Selection, Spec: req.Spec}
+	args := mirrortag.CompareArgs{Selection: req.Selection, Spec: req.Spec, Consumers: true}
 	differences, err := callMirror(ctx, cl, mirrortag.Compare, args)
 	if err != nil {
 		return nil, err
@@ -81,6 +81,9 @@ func (cl *Client) PlanFailback(ctx context.Context, req FailbackRequest) (_ *Fai
 		cl.warnOfOmittedTopics(ctx, m, differences)
 	}
 	cl.warnOfRefills(plan.Topics)
+	if err := checkNoConsumers(plan.Topics); err != nil {
+		cl.warnf("%v; stop these groups, or the failback cannot finish", err)
+	}
 	if plan.Discards, err = cl.readDiscards(ctx, plan.Topics, nil); err != nil {
 		return nil, err
 	}
@@ -131,10 +134,27 @@ func (cl *Client) warnOfRefills(differences []mirrortag.Difference) {
 		}
 	}
 	if len(names) > 0 {
-		cl.warnf("these compacted partitions are emptied and copied again, so only the source has their records "+
-			"until the mirror has caught up: %s", someOf(names))
+		cl.warnf("these partitions lack older records or values that the source has, so they are emptied and copied "+
+			"again; only the source has their records until the mirror has caught up: %s", someOf(names))
 	}
 }
+
+// checkNoConsumers returns an error if a running consumer may have read records that are to be discarded.
+func checkNoConsumers(differences []mirrortag.Difference) error {
+	var groups []string
+	for _, d := range differences {
+		for _, group := range d.Consumers {
+			groups = append(groups, group+" ("+d.Topic+")")
+		}
+	}
+	if len(groups) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%w: %s", ErrRunningConsumers, someOf(groups))
+}
+
+// ErrRunningConsumers indicates that a failback waits for the members of local groups to stop.
+var ErrRunningConsumers = errors.New("running consumers would skip records after the truncation")
 
 func checkNoOriginals(differences []mirrortag.Difference) error {
 	var names []string
@@ -166,16 +186,10 @@ func isFollowing(t mirrortag.Topic, d mirrortag.Difference) bool {
 		return false // The state in d may belong to another mirror.
 	}
 	return d.State == mirrortag.Truncating ||
-		d.State == mirrortag.Mirroring && !differs(d) && !slices.ContainsFunc(t.Partitions, isHalted)
+		d.State == mirrortag.Mirroring && d.Verdict.IsProven() && !slices.ContainsFunc(t.Partitions, isHalted)
 }
 
 func isHalted(p mirrortag.Partition) bool { return p.Halt != "" }
-
-// differs reports whether the local topic is not a prefix of the source's.
-func differs(d mirrortag.Difference) bool {
-	return d.Recopy != "" ||
-		slices.ContainsFunc(d.Partitions, func(p mirrortag.PartitionDifference) bool { return p.Common < p.End })
-}
 
 // Failback makes the topics of the plan read-only, passes the records that they must discard to saver, truncates them,
 // and waits until they are mirrored. Producers may have written since PlanFailback, so it updates the plan.
@@ -242,11 +256,13 @@ func (cl *Client) saveAndResume(
 	return err
 }
 
-// compareFrozen compares topics that were just frozen. It waits for a broker that does not know that yet.
+// compareFrozen compares topics that were just frozen. It waits for a broker that does not know that yet, and for the
+// consumers of the services that stop when a topic becomes read-only.
 func (cl *Client) compareFrozen(ctx context.Context, sel mirrortag.Selection) ([]mirrortag.Difference, error) {
 	cl.progressf("comparing the frozen topics with the source")
 	for deadline := cl.opts.Now().Add(propagationTimeout); ; {
-		differences, err := callMirror(ctx, cl, mirrortag.Compare, mirrortag.CompareArgs{Selection: sel})
+		args := mirrortag.CompareArgs{Selection: sel, Consumers: true}
+		differences, err := callMirror(ctx, cl, mirrortag.Compare, args)
 		i := slices.IndexFunc(differences, func(d mirrortag.Difference) bool { return d.State != mirrortag.Frozen })
 		switch {
 		case err != nil:
@@ -254,9 +270,12 @@ func (cl *Client) compareFrozen(ctx context.Context, sel mirrortag.Selection) ([
 		case len(differences) < len(sel.Topics):
 			return nil, errors.New("a topic was deleted during the failback")
 		case i < 0:
-			return differences, nil
-		case cl.opts.Now().After(deadline):
-			return nil, fmt.Errorf("topic %s is no longer frozen", differences[i].Topic)
+			err = checkNoConsumers(differences)
+		default:
+			err = fmt.Errorf("topic %s is no longer frozen", differences[i].Topic)
+		}
+		if err == nil || cl.opts.Now().After(deadline) {
+			return differences, err
 		}
 		if err := pause.For(ctx, 2*pollInterval); err != nil {
 			return nil, err

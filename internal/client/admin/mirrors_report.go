@@ -17,6 +17,8 @@ type MirrorReport struct {
 	Topics []mirrortag.Outcome `json:"topics"`
 	// Problems lists what the mirror could not copy. Only FailoverMirror sets it.
 	Problems []mirrortag.Problem `json:"problems,omitempty"`
+	// Unselected names what stays in the source. Only FailoverMirror and PromoteMirror set it, and only if it is known.
+	Unselected *mirrortag.Unselected `json:"unselected,omitempty"`
 	// AlreadyStopped names the topics that were writable before the call of FailoverMirror or PromoteMirror.
 	AlreadyStopped []string `json:"alreadyStopped,omitempty"`
 	// Readiness is set only by a dry run of PromoteMirror.
@@ -50,7 +52,30 @@ func (r *MirrorReport) Findings(now time.Time) []string {
 	for _, p := range FirstMirrorProblems(r.Problems) {
 		findings = append(findings, "Not copied: "+strings.TrimSuffix(p.Message, ".")+".")
 	}
-	return findings
+	return append(findings, r.UnselectedFindings()...)
+}
+
+// UnselectedFindings returns the sentences of Findings about the topics and groups that the mirror does not select.
+func (r *MirrorReport) UnselectedFindings() []string {
+	if r.Unselected == nil {
+		return nil
+	}
+	findings := appendFinding(nil, "These topics are not selected, and stay in the source: %s.", r.Unselected.Topics)
+	return appendFinding(findings, "These groups are not selected, and stay in the source: %s.", r.Unselected.Groups)
+}
+
+// unselectedNames returns the names in u, which may be nil, with their kinds.
+func unselectedNames(u *mirrortag.Unselected) (names []string) {
+	if u == nil {
+		return nil
+	}
+	for _, topic := range u.Topics {
+		names = append(names, "topic "+topic)
+	}
+	for _, group := range u.Groups {
+		names = append(names, "group "+group)
+	}
+	return names
 }
 
 func (r *MirrorReport) recordFindings(now time.Time) (findings []string) {
@@ -82,7 +107,7 @@ func (r *MirrorReport) recordFindings(now time.Time) (findings []string) {
 	}
 	findings = appendFinding(findings, "Known to be missing: "+human.Count(missing, "record")+", in %s.", behind)
 	if missing == 0 {
-		findings = append(findings, "No records are known to be missing.")
+		findings = append(findings, "It is unknown whether records are missing.")
 	}
 	if len(completeAt) > 0 {
 		findings = append(findings, fmt.Sprintf("Records that the source received after %s may be missing.",

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/verdict"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 )
@@ -45,6 +47,13 @@ func (cl *Client) FailoverMirror(ctx context.Context, req StopMirrorRequest) (_ 
 	report.Problems = slices.DeleteFunc(before.Sync.Problems, func(p mirrortag.Problem) bool {
 		return len(req.Topics) > 0 && p.Topic != "" && !slices.Contains(req.Topics, p.Topic)
 	})
+	if len(req.Topics) == 0 && !before.IsStopped {
+		report.Unselected = before.Sync.Unselected
+		if report.Unselected == nil {
+			cl.warnf("it is unknown whether the source has other topics and groups, " +
+				"because the coordinator of the mirror has not reached it")
+		}
+	}
 	return report, nil
 }
 
@@ -92,6 +101,9 @@ func (cl *Client) PromoteMirror(ctx context.Context, req StopMirrorRequest) (_ *
 		return nil, err
 	}
 	report.AlreadyStopped = stoppedTopics(before)
+	if len(req.Topics) == 0 {
+		report.Unselected = readiness.Unselected
+	}
 	if req.DryRun {
 		report.Readiness = &readiness
 		return report, nil
@@ -112,7 +124,7 @@ func (cl *Client) awaitReadiness(ctx context.Context, req StopMirrorRequest) (mi
 	defer cl.progressDone()
 	cl.progressf("checking that the source is idle")
 	for {
-		readiness, err := callMirror(ctx, cl, mirrortag.Sync, req.Selection)
+		readiness, err := cl.checkReadiness(ctx, req.Selection)
 		if req.IgnoreConsumers {
 			readiness.Consumers = nil
 		}
@@ -130,6 +142,53 @@ func (cl *Client) awaitReadiness(ctx context.Context, req StopMirrorRequest) (mi
 			return readiness, err
 		}
 	}
+}
+
+// checkReadiness compares the logs, and then checks that the source is idle. That order keeps the time between the
+// second check and the promotion short.
+func (cl *Client) checkReadiness(ctx context.Context, sel mirrortag.Selection) (mirrortag.Readiness, error) {
+	m, err := cl.DescribeMirror(ctx, mirrortag.DescribeArgs{Selection: sel})
+	if err != nil {
+		return mirrortag.Readiness{}, err
+	}
+	differences, compareErr := cl.compareCopies(ctx, m)
+	r, err := callMirror(ctx, cl, mirrortag.Sync, sel)
+	if err != nil || len(r.Blocked) > 0 {
+		return r, err
+	}
+	if compareErr != nil {
+		message := "the logs could not be compared with the source: " + compareErr.Error()
+		r.Waiting = append(r.Waiting, mirrortag.Problem{Message: message})
+	}
+	for _, d := range differences {
+		p := mirrortag.Problem{Topic: d.Topic, Message: unprovenReason(&d)}
+		if d.Verdict.Result == verdict.Disproven && d.State == mirrortag.Mirroring {
+			p.Hint = "'moldau mirrors resync " + sel.Mirror + "' repairs the copy"
+			r.Blocked = append(r.Blocked, p)
+		} else if !d.Verdict.IsProven() {
+			r.Waiting = append(r.Waiting, p)
+		}
+	}
+	return r, nil
+}
+
+// compareCopies compares the topics of a mirror that follow the source, or are about to.
+func (cl *Client) compareCopies(ctx context.Context, m *mirrortag.Mirror) ([]mirrortag.Difference, error) {
+	sel := mirrortag.Selection{Mirror: m.Spec.Name}
+	for _, t := range m.Topics {
+		if t.State == mirrortag.Mirroring || t.State == mirrortag.Truncating {
+			sel.Topics = append(sel.Topics, t.Name)
+		}
+	}
+	if len(sel.Topics) == 0 {
+		return nil, nil
+	}
+	return callMirror(ctx, cl, mirrortag.Compare, mirrortag.CompareArgs{Selection: sel})
+}
+
+// unprovenReason tells why a topic is not proven to be a copy. Older brokers return no verdict.
+func unprovenReason(d *mirrortag.Difference) string {
+	return cmp.Or(d.Verdict.Reason, "the brokers are too old to compare "+d.Topic+" completely; upgrade them")
 }
 
 // describeObstacles prefers an obstacle with a hint, because the user must act to remove it.

@@ -38,7 +38,7 @@ func mirrorFindings(m *mirrortag.Mirror, now time.Time) []Finding {
 		for _, p := range t.Partitions {
 			halted = append(halted, fmt.Sprintf("%s-%d: %s", t.Name, p.Partition, p.Halt))
 		}
-		if t.Skipped > 0 {
+		if t.HasSkippedRecently(now) {
 			skipped = append(skipped, t.Name+": "+human.Count(t.Skipped, "offset"))
 		}
 		switch lag := time.Duration(t.Lag.Ms) * time.Millisecond; {

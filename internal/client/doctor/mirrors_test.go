@@ -41,6 +41,9 @@ func mirrorScenarios() []scenario {
 			m.Topics[0].State = mirrortag.Frozen
 		}), warning, "orders: frozen"},
 		{"missed records", with(func(m *mirrortag.Mirror) { m.Topics[0].Skipped = 7 }), warning, "7 offsets"},
+		{"records that were missed long ago", with(func(m *mirrortag.Mirror) {
+			m.Topics[0].Skipped, m.Topics[0].SkippedAtMs = 7, m.Sync.SyncedAtMs-25*time.Hour.Milliseconds()
+		}), "", ""},
 		{"old mirrored offsets", with(func(m *mirrortag.Mirror) {
 			m.Sync.SyncedAtMs -= time.Hour.Milliseconds()
 		}), warning, "1h ago"},

@@ -64,6 +64,44 @@ var queueGroupKeys = []Key{
 		MoldauOnly: true,
 		Doc:        "Whether expired records are written to the group's dead-letter topic.",
 	},
+	{
+		Name: DeadLetterAuthorKey, Type: String, Default: "", Importance: Low, MoldauOnly: true,
+		Doc: "The client that has last changed the group's dead-letter or expiry settings. Dead letters are written " +
+			"with its permissions. The controller sets this key if it has an authorizer. Setting it to any value " +
+			"makes you the author.",
+	},
+}
+
+// These are the group keys that name the dead-letter topic, and the client for which the brokers write to it.
+const (
+	DeadLetterTopicKey  = "errors.deadletterqueue.topic.name"
+	DeadLetterAuthorKey = "moldau.share.deadletter.author"
+)
+
+// DirectsDeadLetters reports whether a group key decides which records the brokers copy, or where to.
+func DirectsDeadLetters(key string) bool {
+	switch key {
+	case DeadLetterTopicKey, DeadLetterAuthorKey, "errors.deadletterqueue.copy.record.enable",
+		"moldau.share.record.max.age.ms", "moldau.share.expired.deadletter.enable":
+		return true
+	}
+	return false
+}
+
+// Author is a client whose setting makes the brokers move records. The zero value stands for the brokers themselves.
+type Author struct {
+	// Principal is like User:alice, and Host is an IP address or empty.
+	Principal, Host string
+}
+
+// String returns the value for DeadLetterAuthorKey.
+func (a Author) String() string { return a.Principal + "@" + a.Host }
+
+func parseAuthor(text string) Author {
+	if i := strings.LastIndexByte(text, '@'); i >= 0 {
+		return Author{text[:i], text[i+1:]}
+	}
+	return Author{Principal: text}
 }
 
 // TopicQueue holds a topic's settings for delayed delivery and expiry.
@@ -92,6 +130,7 @@ type GroupQueue struct {
 	BackoffJitter     float64       // moldau.share.retry.backoff.jitter
 	MaxAgeMs          int64         // moldau.share.record.max.age.ms
 	DeadLetterExpired bool          // moldau.share.expired.deadletter.enable
+	DeadLetterAuthor  Author        // moldau.share.deadletter.author
 }
 
 func groupQueue(v values) GroupQueue {
@@ -108,6 +147,7 @@ func groupQueue(v values) GroupQueue {
 		BackoffJitter:     number("moldau.share.retry.backoff.jitter"),
 		MaxAgeMs:          v.int64("moldau.share.record.max.age.ms"),
 		DeadLetterExpired: v.bool("moldau.share.expired.deadletter.enable"),
+		DeadLetterAuthor:  parseAuthor(v.text(DeadLetterAuthorKey)),
 	}
 }
 

@@ -126,8 +126,8 @@ const MoveReasonTag = 20_030
 // credential, so that a user who was deleted and created again can be told from the earlier one.
 const UserCreatedTag = 20_111
 
-// MirroredOffsetTag is an empty tagged field of a committed offset in __consumer_offsets. It marks an offset that a
-// mirror has copied from another cluster.
+// MirroredOffsetTag is an empty tagged field of a committed offset in __consumer_offsets and in an OffsetFetch
+// response. It marks an offset that a mirror has copied from another cluster.
 const MirroredOffsetTag = 20_181
 
 // ShareStateTag is a tagged field of the records in __share_group_state, and of the requests that read and write them.

@@ -39,7 +39,8 @@ func (p *platform) startRecoveryCluster() *cluster {
 	p.logf("starting the recovery cluster")
 	c := p.newCluster("recovery", 1)
 	c.launch("start")
-	p.cluster.addUser(recoveryUser, "read,describe-configs --topic *", "describe --cluster --group *")
+	p.cluster.addUser(recoveryUser, "read,describe-configs --topic *", "describe --cluster",
+		"describe,describe-configs --group *", "describe --transactional-id *")
 	file := p.certFile("recovery.properties")
 	must.OK(p.t, os.WriteFile(file, fmt.Appendf(nil, `security.protocol=SASL_SSL
 ssl.truststore.type=PEM
@@ -83,7 +84,7 @@ func (p *platform) failOver(recovery *cluster) {
 	})
 	p.cluster.kill()
 	p.logf("failing over with %d records, offsets and schemas", len(original))
-	recovery.command("mirrors failover production")
+	recovery.command("mirrors failover production --yes")
 	p.await("the same state after the failover", isCopied)
 }
 

@@ -147,6 +147,9 @@ func (h *Handlers) preprocess(ctx context.Context, rc *request.Context, alterati
 		if err == nil {
 			err = authorizeAlteration(rc, a.resource)
 		}
+		if err == nil && a.resource.Type == metadata.ResourceGroup {
+			err = a.authorizeDeadLetters(rc, image)
+		}
 		if err != nil {
 			a.finish(err)
 			continue
@@ -183,6 +186,34 @@ func authorizeAlteration(rc *request.Context, resource metadata.ConfigResource) 
 		return rc.Authorize(kmsg.ACLOperationClusterAction, request.Cluster)
 	}
 	return rc.Authorize(kmsg.ACLOperationAlterConfigs, aclResourceOf(resource))
+}
+
+// authorizeDeadLetters checks that a client that changes a group's dead-letter settings may write to the topic.
+//
+// Differs from Kafka: dead letters are written with the permissions of the client that has last changed the group's
+// dead-letter or expiry settings. That client needs WRITE on the dead-letter topic, and READ on each topic whose
+// records are copied. In Kafka, ALTER_CONFIGS on a group is enough to write to any dead-letter topic, and to copy the
+// group's failed records to a topic that the client may read.
+func (a *alteration) authorizeDeadLetters(rc *request.Context, image *metadata.Image) error {
+	var topic string
+	if !a.legacy {
+		topic = image.Config(a.resource)[config.DeadLetterTopicKey]
+	}
+	directs := false
+	for _, op := range a.ops {
+		directs = directs || config.DirectsDeadLetters(op.Name)
+		if op.Name == config.DeadLetterTopicKey && op.Op == kmsg.IncrementalAlterConfigOpDelete {
+			topic = ""
+		} else if op.Name == config.DeadLetterTopicKey {
+			topic = *op.Value
+		}
+	}
+	topic = strings.TrimSpace(topic)
+	if directs && topic != "" && rc.Authorize(kmsg.ACLOperationWrite, request.Topic(topic)) != nil {
+		return kafka.Errorf(kerr.TopicAuthorizationFailed,
+			"Changing the dead-letter or expiry settings of a group needs WRITE on its dead-letter topic.")
+	}
+	return nil
 }
 
 // unknownTypeError returns the error for an unknown config resource type. Controllers and brokers use different error

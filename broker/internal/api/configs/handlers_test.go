@@ -57,9 +57,9 @@ func (n *node) Forward(_ context.Context, _ channel.Caller, req kmsg.Request) (k
 	case *kmsg.CreateTopicsRequest:
 		result = n.core.CreateTopics(now, req)
 	case *kmsg.IncrementalAlterConfigsRequest:
-		result = n.core.IncrementalAlterConfigs(now, req)
+		result = n.core.IncrementalAlterConfigs(config.Author{}, req)
 	case *kmsg.AlterConfigsRequest:
-		result = n.core.AlterConfigs(now, req)
+		result = n.core.AlterConfigs(config.Author{}, req)
 	default:
 		n.t.Fatalf("unexpected %T", req)
 	}

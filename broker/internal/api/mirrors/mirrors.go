@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -46,6 +47,7 @@ func (h *Handlers) Calls() []cluster.StoreCall {
 		cluster.BlockingStoreCall(mirror.LocalSync, s.LocalSync),
 		cluster.BlockingStoreCall(mirror.LocalCompare, s.LocalCompare),
 		cluster.BlockingStoreCall(mirror.ImportOffsets, s.ImportOffsets),
+		cluster.BlockingStoreCall(mirror.LocalGroups, s.LocalGroups),
 		cluster.BlockingStoreCall(mirror.LimitOffsets, s.LimitOffsets),
 	}
 }
@@ -140,11 +142,37 @@ func (h *Handlers) describe(
 	for i := range all {
 		m, hides := &all[i], h.hider(rc, all[i].Spec.Name)
 		m.Topics = slices.DeleteFunc(m.Topics, func(t mirrortag.Topic) bool { return hides(request.Topic(t.Name)) })
-		m.Sync.Problems = slices.DeleteFunc(slices.Clone(m.Sync.Problems), func(p mirrortag.Problem) bool {
-			return hides(request.Topic(p.Topic)) || hides(request.Group(p.Group))
-		})
+		hideNames(m, func(t string) bool { return hides(request.Topic(t)) },
+			func(g string) bool { return hides(request.Group(g)) })
 	}
 	return all, err
+}
+
+// hideNames removes topics and groups from the patterns and from the sync status of a mirror. A pattern counts as a
+// name, because it often is one.
+func hideNames(m *mirrortag.Mirror, hidesTopic, hidesGroup func(string) bool) {
+	var hidden []string
+	mask := func(patterns []string, hides func(string) bool) {
+		for i, pattern := range patterns {
+			if hides(strings.ReplaceAll(pattern, `\.`, ".")) {
+				hidden, patterns[i] = append(hidden, strconv.Quote(pattern)), mirrortag.Hidden
+			}
+		}
+	}
+	mask(m.Spec.Topics.Include, hidesTopic)
+	mask(m.Spec.Topics.Exclude, hidesTopic)
+	mask(m.Spec.Groups.Include, hidesGroup)
+	mask(m.Spec.Groups.Exclude, hidesGroup)
+	m.Sync.Problems = slices.DeleteFunc(slices.Clone(m.Sync.Problems), func(p mirrortag.Problem) bool {
+		quotes := func(pattern string) bool { return strings.Contains(p.Message, pattern) }
+		return hidesTopic(p.Topic) || hidesGroup(p.Group) || slices.ContainsFunc(hidden, quotes)
+	})
+	if u := m.Sync.Unselected; u != nil {
+		m.Sync.Unselected = &mirrortag.Unselected{
+			Topics: slices.DeleteFunc(slices.Clone(u.Topics), hidesTopic),
+			Groups: slices.DeleteFunc(slices.Clone(u.Groups), hidesGroup),
+		}
+	}
 }
 
 func (h *Handlers) report(

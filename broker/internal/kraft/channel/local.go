@@ -89,9 +89,13 @@ func adminOperation(caller Caller, req kmsg.Request) (quorum.Operation, bool) {
 	case *kmsg.CreatePartitionsRequest:
 		return bind((*controller.Core).CreatePartitions, req), true
 	case *kmsg.IncrementalAlterConfigsRequest:
-		return bind((*controller.Core).IncrementalAlterConfigs, req), true
+		return func(c *controller.Core, _ time.Time) controller.Result {
+			return c.IncrementalAlterConfigs(caller.author(), req)
+		}, true
 	case *kmsg.AlterConfigsRequest:
-		return bind((*controller.Core).AlterConfigs, req), true
+		return func(c *controller.Core, _ time.Time) controller.Result {
+			return c.AlterConfigs(caller.author(), req)
+		}, true
 	case *kmsg.CreateACLsRequest:
 		return bind((*controller.Core).CreateACLs, req), true
 	case *kmsg.DeleteACLsRequest:

@@ -8,6 +8,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/kraft/controller"
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // withTopicRules wraps an operation so that it enforces the topic rules for the caller. The requests that a node sends
@@ -48,3 +49,12 @@ func (l *Local) withTopicRules(op quorum.Operation, caller Caller, req kmsg.Requ
 // listener without an envelope. A client that sends such a request with CLUSTER_ACTION counts as a node too. It gains
 // nothing by that, because the permission also lets it send an envelope with any principal.
 func (c Caller) isNode() bool { return c.Principal == "" || c.IsDirect && c.HasClusterAction }
+
+// author returns the caller as the author of a setting.
+func (c Caller) author() config.Author {
+	author := config.Author{Principal: c.Principal}
+	if c.Addr.IsValid() {
+		author.Host = c.Addr.Unmap().String()
+	}
+	return author
+}

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -244,12 +243,12 @@ func isKnownResourceType(t metadata.ResourceType) bool { return t.String() != "U
 // IncrementalAlterConfigs sets, deletes, appends to and subtracts from configs (KIP-339). The changes of each resource
 // are atomic, and each resource has its own error in the response. Log levels (BROKER_LOGGER) are rejected, because
 // brokers handle them locally.
-func (c *Core) IncrementalAlterConfigs(_ time.Time, req *kmsg.IncrementalAlterConfigsRequest) Result {
+func (c *Core) IncrementalAlterConfigs(author config.Author, req *kmsg.IncrementalAlterConfigsRequest) Result {
 	resources := make([]metadata.ConfigResource, len(req.Resources))
 	for i, r := range req.Resources {
 		resources[i] = resourceOf(r.ResourceType, r.ResourceName)
 	}
-	records, results := c.alterResources(resources, func(i int, change *configChange) error {
+	records, results := c.alterResources(author, resources, func(i int, change *configChange) error {
 		return change.alter(req.Resources[i].Configs)
 	})
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
@@ -262,7 +261,7 @@ func (c *Core) IncrementalAlterConfigs(_ time.Time, req *kmsg.IncrementalAlterCo
 // alterResources calls edit with the index of each resource, and checks the change. It returns the records of the valid
 // changes, and one result for each distinct resource.
 func (c *Core) alterResources(
-	resources []metadata.ConfigResource, edit func(int, *configChange) error,
+	author config.Author, resources []metadata.ConfigResource, edit func(int, *configChange) error,
 ) (records []metadata.Record, results []kmsg.AlterConfigsResponseResource) {
 	counts := map[metadata.ConfigResource]int{}
 	for _, resource := range resources {
@@ -283,6 +282,7 @@ func (c *Core) alterResources(
 		}
 		delete(counts, resource)
 		if err == nil {
+			c.signDeadLetterSettings(&change, author)
 			err = cmp.Or(c.checkNotMirrored(&change), c.checkConfigChange(&change))
 		}
 		if err == nil {
@@ -294,6 +294,24 @@ func (c *Core) alterResources(
 		})
 	}
 	return records, results
+}
+
+// signDeadLetterSettings makes a client the author of a group's dead-letter settings, if it changes one of them.
+func (c *Core) signDeadLetterSettings(change *configChange, author config.Author) {
+	directs := func(r *metadata.ConfigRecord) bool { return config.DirectsDeadLetters(r.Name) }
+	if change.resource.Type != metadata.ResourceGroup ||
+		!slices.ContainsFunc(slices.Concat(change.altered, change.implied), directs) {
+		return
+	}
+	isSignature := func(r *metadata.ConfigRecord) bool { return r.Name == config.DeadLetterAuthorKey }
+	change.altered = slices.DeleteFunc(change.altered, isSignature)
+	change.implied = slices.DeleteFunc(change.implied, isSignature)
+	var signature *string
+	if c.options.Config.Broker.HasAuthorizer && author.Principal != "" &&
+		change.resultingConfigs()[config.DeadLetterTopicKey] != "" {
+		signature = new(author.String())
+	}
+	change.set(config.DeadLetterAuthorKey, signature)
 }
 
 func resourceOf(t kmsg.ConfigResourceType, name string) metadata.ConfigResource {
@@ -366,12 +384,12 @@ func definitions(t metadata.ResourceType) *config.Def {
 
 // AlterConfigs handles the legacy API that replaces all configs of a resource. Each resource has its own error in the
 // response.
-func (c *Core) AlterConfigs(_ time.Time, req *kmsg.AlterConfigsRequest) Result {
+func (c *Core) AlterConfigs(author config.Author, req *kmsg.AlterConfigsRequest) Result {
 	resources := make([]metadata.ConfigResource, len(req.Resources))
 	for i, r := range req.Resources {
 		resources[i] = resourceOf(r.ResourceType, r.ResourceName)
 	}
-	records, results := c.alterResources(resources, func(i int, change *configChange) error {
+	records, results := c.alterResources(author, resources, func(i int, change *configChange) error {
 		change.replace(req.Resources[i].Configs)
 		return nil
 	})

@@ -87,8 +87,8 @@ func (b *harness) operations() map[string]func(input string) Result {
 		"delete-topics":     operation(b, kmsg.NewPtrDeleteTopicsRequest, b.core.DeleteTopics),
 		"create-partitions": operation(b, kmsg.NewPtrCreatePartitionsRequest, b.core.CreatePartitions),
 		"incremental": operation(b, kmsg.NewPtrIncrementalAlterConfigsRequest,
-			b.core.IncrementalAlterConfigs),
-		"alter-configs":         operation(b, kmsg.NewPtrAlterConfigsRequest, b.core.AlterConfigs),
+			withoutAuthor(b.core.IncrementalAlterConfigs)),
+		"alter-configs":         operation(b, kmsg.NewPtrAlterConfigsRequest, withoutAuthor(b.core.AlterConfigs)),
 		"update-features":       operation(b, kmsg.NewPtrUpdateFeaturesRequest, b.core.UpdateFeatures),
 		"unregister":            operation(b, kmsg.NewPtrUnregisterBrokerRequest, b.core.UnregisterBroker),
 		"producer-ids":          operation(b, kmsg.NewPtrAllocateProducerIDsRequest, b.core.AllocateProducerIDs),
@@ -400,4 +400,8 @@ func showStruct(v reflect.Value) string {
 		}
 	}
 	return "{" + strings.Join(parts, " ") + "}"
+}
+
+func withoutAuthor[Req any](alter func(config.Author, Req) Result) func(time.Time, Req) Result {
+	return func(_ time.Time, req Req) Result { return alter(config.Author{}, req) }
 }

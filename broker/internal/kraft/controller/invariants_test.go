@@ -12,6 +12,7 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/proptest"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // cluster generates random broker and client requests for the controller in a property test.
@@ -185,7 +186,7 @@ func (c *cluster) setConfig() {
 	op.Value = &value
 	r.Configs = append(r.Configs, op)
 	req.Resources = append(req.Resources, r)
-	c.do(func() Result { return c.core.IncrementalAlterConfigs(c.now, req) })
+	c.do(func() Result { return c.core.IncrementalAlterConfigs(config.Author{}, req) })
 }
 
 // After any sequence of operations, each partition is led by a live member of its ISR or has no leader, its replica

@@ -190,6 +190,7 @@ var mirrorTransitions = map[mirrortag.State][]mirrortag.State{
 	mirrortag.Stopped:    {mirrortag.Frozen},
 	mirrortag.Frozen:     {mirrortag.Truncating, mirrortag.Stopping, ""},
 	mirrortag.Truncating: {mirrortag.Mirroring, mirrortag.Stopping},
+	mirrortag.Unreadable: {mirrortag.Frozen},
 }
 
 func (c *Core) changeMirroredTopic(
@@ -200,6 +201,7 @@ func (c *Core) changeMirroredTopic(
 	next := metadata.MirroredTopic{
 		Mirror: mirror.Spec.Name, TopicID: change.SeenID.String(), SourceID: cmp.Or(change.SourceID, old.SourceID),
 		State: change.State, SinceMs: max(now.UnixMilli(), old.SinceMs+1),
+		RewindsGroups: change.RewindsGroups || old.State == mirrortag.Truncating && old.RewindsGroups,
 	}
 	switch current := c.image.NewMirroredTopicChange(name, ""); {
 	case current.SeenID != change.SeenID || current.SeenSinceMs != change.SeenSinceMs,
@@ -208,8 +210,10 @@ func (c *Core) changeMirroredTopic(
 		return nil, kafka.Errorf(kerr.FencedLeaderEpoch, "The topic %s has changed in the meantime. Try again.", name)
 	case topic == nil && next.State == "":
 		return c.image.MirroredTopicRecords(name, nil, nil), nil
-	case old.State.IsReadOnly() && old.Mirror != next.Mirror:
+	case old.State.IsReadOnly() && old.State != mirrortag.Unreadable && old.Mirror != next.Mirror:
 		return nil, kafka.Errorf(kerr.PolicyViolation, "The topic %s belongs to the mirror %s.", name, old.Mirror)
+	case next.State == old.State && change.HasRestoredOffsets:
+		return c.updateMirrorDetails(now, old, change), nil
 	case !slices.Contains(mirrorTransitions[old.State], next.State):
 		return nil, kafka.Errorf(kerr.InvalidRequest, "The topic %s cannot go from the state %q to %q.",
 			name, old.State, next.State)
@@ -221,12 +225,10 @@ func (c *Core) changeMirroredTopic(
 	case topic == nil:
 		return c.createMirroredTopic(next, change)
 	case next.State == "":
-		kept := metadata.MirrorDetails{LocalConfigs: maps.Clone(c.image.TopicConfig(name))}
-		maps.DeleteFunc(kept.LocalConfigs, func(key, _ string) bool { return mirrortag.IsMirroredConfig(key) })
-		records := c.image.MirroredTopicRecords(name, &old, &kept)
-		return append(records, &metadata.RemoveTopicRecord{TopicID: topic.ID}), nil
+		return c.deleteForRecopy(topic, old, change), nil
 	case next.State == old.State:
-		return c.followSource(topic, change, func(e kafka.LeaderEpoch) kafka.LeaderEpoch { return e })
+		records, err := c.followSource(topic, change, func(e kafka.LeaderEpoch) kafka.LeaderEpoch { return e })
+		return append(records, c.updateMirrorDetails(now, old, change)...), err
 	case next.State == mirrortag.Frozen && !old.State.IsReadOnly(),
 		old.IsUntouched && next.State != mirrortag.Truncating:
 		next.IsUntouched, next.OwnEpoch = true, old.OwnEpoch
@@ -238,7 +240,53 @@ func (c *Core) changeMirroredTopic(
 	c.log.Info("Changing the state of a mirrored topic", "mirror", next.Mirror, "topic", name, "state", next.State)
 	records, err := c.followSource(topic, change,
 		func(e kafka.LeaderEpoch) kafka.LeaderEpoch { return max(e+1, next.OwnEpoch) })
-	return append(records, c.image.MirroredTopicRecords(name, &next, change.Details)...), err
+	details := cmp.Or(change.Details, c.lastingMirrorDetails(name))
+	return append(records, c.image.MirroredTopicRecords(name, &next, details)...), err
+}
+
+// lastingMirrorDetails returns the details that outlast a change of a topic's state, or nil if there are none.
+func (c *Core) lastingMirrorDetails(topic string) *metadata.MirrorDetails {
+	d := c.image.MirrorDetails(topic)
+	if len(d.KeptOffsets)+len(d.Skipped) == 0 || c.image.MirroredTopic(topic).State == "" {
+		return nil
+	}
+	return &metadata.MirrorDetails{KeptOffsets: d.KeptOffsets, Skipped: d.Skipped}
+}
+
+// updateMirrorDetails returns the records for the Gaps and HasRestoredOffsets of a change.
+func (c *Core) updateMirrorDetails(
+	now time.Time, state metadata.MirroredTopic, change *metadata.MirroredTopicChange,
+) []metadata.Record {
+	if len(change.Gaps) == 0 && !change.HasRestoredOffsets {
+		return nil
+	}
+	d := c.image.MirrorDetails(change.Name)
+	if change.HasRestoredOffsets {
+		d.KeptOffsets = nil
+	}
+	if d.Skipped == nil {
+		d.Skipped = map[int32]metadata.Skipped{}
+	}
+	for _, gap := range change.Gaps {
+		if old := d.Skipped[gap.Partition]; gap.End > old.End {
+			d.Skipped[gap.Partition] = metadata.Skipped{
+				Offsets: old.Offsets + int64(gap.End-max(gap.Start, old.End)), End: gap.End, AtMs: now.UnixMilli(),
+			}
+		}
+	}
+	return c.image.MirroredTopicRecords(change.Name, &state, &d)
+}
+
+// deleteForRecopy returns the records that delete a frozen topic, and keep what the source cannot provide for its copy.
+func (c *Core) deleteForRecopy(
+	topic *metadata.Topic, state metadata.MirroredTopic, change *metadata.MirroredTopicChange,
+) []metadata.Record {
+	kept := cmp.Or(change.Details, new(metadata.MirrorDetails))
+	kept.LocalConfigs = maps.Clone(c.image.TopicConfig(topic.Name))
+	maps.DeleteFunc(kept.LocalConfigs, func(key, _ string) bool { return mirrortag.IsMirroredConfig(key) })
+	state.RewindsGroups = change.RewindsGroups
+	records := c.image.MirroredTopicRecords(topic.Name, &state, kept)
+	return append(records, &metadata.RemoveTopicRecord{TopicID: topic.ID})
 }
 
 // firstOwnEpoch returns the leader epoch in which a mirrored topic becomes writable. The source may go on with the next
@@ -273,7 +321,12 @@ func (c *Core) createMirroredTopic(
 	records, err := creator.createTopic(&req, false, new(kmsg.CreateTopicsResponseTopic))
 	raiseAboveSource(records, change.SourceEpochs)
 	state.TopicID, state.EmptyAtMs = id.String(), state.SinceMs
-	return append(records, c.image.MirroredTopicRecords(change.Name, &state, nil)...), err
+	var details *metadata.MirrorDetails
+	if c.image.StateAtDeletion(state.Mirror, change.Name) == mirrortag.Frozen {
+		state.RewindsGroups = last.RewindsGroups
+		details = &metadata.MirrorDetails{KeptOffsets: c.image.MirrorDetails(change.Name).KeptOffsets}
+	}
+	return append(records, c.image.MirroredTopicRecords(change.Name, &state, details)...), err
 }
 
 // followSource returns the records that give an existing topic the source's partitions and configs. The leader epoch of

@@ -86,7 +86,7 @@ func (sm *simulation) changeMinISR(*broker) {
 	r.Configs = []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: minInSyncReplicas, Value: &value}}
 	sm.tracef("set min.insync.replicas of %q to %s", r.ResourceName, value)
 	req := &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{r}}
-	callController(sm.quorum, sm.operator, (*controller.Core).IncrementalAlterConfigs, req,
+	callController(sm.quorum, sm.operator, alterConfigs, req,
 		func(*kmsg.IncrementalAlterConfigsResponse) {})
 }
 

@@ -243,7 +243,7 @@ func (sm *simulation) makeBalancerEager() {
 			{Name: "moldau.balancer.delay.ms", Value: new("0")},
 		},
 	}}}
-	callController(sm.quorum, sm.operator, (*controller.Core).IncrementalAlterConfigs, req,
+	callController(sm.quorum, sm.operator, alterConfigs, req,
 		func(*kmsg.IncrementalAlterConfigsResponse) {})
 }
 
@@ -291,4 +291,8 @@ func (sm *simulation) check(err error) {
 	if err != nil {
 		sm.t.Fatalf("violation: %v", err)
 	}
+}
+
+func alterConfigs(c *controller.Core, _ time.Time, req *kmsg.IncrementalAlterConfigsRequest) controller.Result {
+	return c.IncrementalAlterConfigs(config.Author{}, req)
 }

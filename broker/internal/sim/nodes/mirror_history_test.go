@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 	"moldau.dev/moldau/test/harness/history"
@@ -19,7 +21,8 @@ type mirrorHistory struct {
 	// table only generates the records of compactedTopic.
 	table        *history.Table
 	transactions *history.Transactions
-	// consumed has the recordID of each record that mirroredGroup has read, and saved those that a failback has saved.
+	// consumed has the recordID of each record that mirroredGroup has read. saved maps those that a failback has saved
+	// to their admin.DiscardKind.
 	consumed, saved sync.Map
 	// Only the test's goroutine uses terms and partial. partial has the transactions that have arrived in part.
 	terms   []*term
@@ -36,6 +39,8 @@ type term struct {
 
 	mu      sync.Mutex // mu guards the fields below while the applications run.
 	records []*kgo.Record
+	// ackedAt holds the time at which each of the records was acknowledged.
+	ackedAt []time.Time
 	// ends holds the acknowledged end offsets, and deleted the highest offsets of DeleteRecords requests.
 	ends, deleted map[kafka.TopicPartition]int64
 }
@@ -75,9 +80,34 @@ func (h *mirrorHistory) beginTerm() *term {
 func (t *term) acked(r *kgo.Record) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.records = append(t.records, r)
+	t.records, t.ackedAt = append(t.records, r), append(t.ackedAt, time.Now())
 	t.ends[identify(r).partition] = r.Offset + 1
 	totals.records.Add(1)
+}
+
+// endAt returns the end of the records of a partition that were acknowledged before a time.
+func (t *term) endAt(tp kafka.TopicPartition, at time.Time) (end int64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for i, r := range t.records {
+		if r.Topic == tp.Topic && r.Partition == tp.Partition && t.ackedAt[i].Before(at) {
+			end = max(end, r.Offset+1)
+		}
+	}
+	return end
+}
+
+// checkReport checks that each partition has the records from before the time at which it was last complete.
+func (t *term) checkReport(outcomes []mirrortag.Outcome) error {
+	for _, o := range outcomes {
+		for _, p := range o.Partitions {
+			tp := kafka.TopicPartition{Topic: o.Topic, Partition: p.Partition}
+			if acked := t.endAt(tp, time.UnixMilli(p.CompleteAtMs)); acked > p.End {
+				return fmt.Errorf("false statement: %v has the report %+v, but lacks offset %d", tp, p, acked-1)
+			}
+		}
+	}
+	return nil
 }
 
 // allowDeletion returns the offset for a DeleteRecords request that keeps the given number of records.
@@ -177,6 +207,9 @@ func (h *mirrorHistory) check(records []*kgo.Record) error {
 		isShared := p.partition.Topic == balancesTopic && len(p.key) == 1
 		isReplaced := isCompacted(p.partition.Topic) && last[p.recordKey] != p.recordID ||
 			isShared && (p.isCut || c.latest[p.recordKey].offset > p.offset)
+		if kind, _ := h.saved.Load(p.recordID); c.has[p.recordID] && kind == admin.DiscardCommitted {
+			return fmt.Errorf("false statement: a failback has offered %v as lost", p.recordID)
+		}
 		if c.has[p.recordID] && p.isCut {
 			return fmt.Errorf("wrong report: %v is after the end that a failover has reported", p.recordID)
 		}

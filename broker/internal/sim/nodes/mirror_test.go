@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -27,6 +26,8 @@ const (
 	moves = 3
 	// shortRetention is a delete.retention.ms that faults can outlast, so that the mirror may halt.
 	shortRetention = 15 * time.Second
+	// lagDelay is how old the evidence for a known lag may be.
+	lagDelay = 7 * time.Second
 )
 
 var mirrorSeeds = sim.Seeds{End: 1}
@@ -91,7 +92,10 @@ func (p *pair) run() {
 	p.awaitMirror()
 	for range moves {
 		for range p.IntN(3) {
-			p.duringFaults("mirror", func(context.Context) error { return nil }, p.primary, p.standby)
+			p.duringFaults("mirror", p.checkLags, p.primary, p.standby)
+		}
+		if p.OneIn(2) {
+			p.isolateSourceBroker()
 		}
 		if p.OneIn(2) {
 			p.primary.awaitRecovery()
@@ -140,6 +144,7 @@ func (p *pair) failOver() {
 			if err == nil {
 				p.standby.logEvent("report %+v", *report)
 				old.term.failedOver(report.Topics)
+				p.standby.check(old.term.checkReport(report.Topics))
 			}
 			return err
 		}, p.standby)
@@ -159,7 +164,13 @@ func (p *pair) failOver() {
 	if p.OneIn(2) {
 		old.stop()
 	}
-	p.duringFaults("failback", p.failBack, p.primary, p.standby)
+	p.duringFaults("failback", func(ctx context.Context) error {
+		err := p.failBack(ctx)
+		if errors.Is(err, admin.ErrRunningConsumers) {
+			old.stop()
+		}
+		return err
+	}, p.primary, p.standby)
 	old.stop()
 	totals.failovers.Add(1)
 }
@@ -176,8 +187,12 @@ func (p *pair) promote() {
 	}, p.primary, p.standby)
 	p.standby.contentInvariant.Store(nil)
 	p.standby.verifyHistory(p.RNG, p.history)
-	if got, want := p.standby.groupOffsets(), p.primary.groupOffsets(); !maps.Equal(got, want) {
-		p.standby.must(fmt.Errorf("the group has the offsets %v after the promotion, want %v", got, want))
+	// The group may be ahead where it has not run since it left the standby. verifyHistory has found no skipped record.
+	got := p.standby.groupOffsets()
+	for tp, want := range p.primary.groupOffsets() {
+		if got[tp] < want {
+			p.standby.must(fmt.Errorf("the group has offset %d of %v after the promotion, want %d", got[tp], tp, want))
+		}
 	}
 	p.primary, p.standby = p.standby, p.primary
 	p.startApplications()
@@ -193,7 +208,7 @@ func (p *pair) failBack(ctx context.Context) error {
 		return err
 	}
 	p.standby.discarding.Store(true)
-	err = cl.Failback(ctx, plan, &saver{history: p.history})
+	err = cl.Failback(ctx, plan, &saver{p.history, map[recordID]admin.DiscardKind{}})
 	p.standby.logEvent("differences %+v", plan.Topics)
 	return err
 }
@@ -210,17 +225,17 @@ func (p *pair) awaitTruncation() {
 // saver adds the records that a failback discards to the history.
 type saver struct {
 	history *mirrorHistory
-	pending []recordID
+	pending map[recordID]admin.DiscardKind
 }
 
-func (s *saver) Save(r *kgo.Record, _ bool) error {
-	s.pending = append(s.pending, identify(r))
+func (s *saver) Save(r *kgo.Record, kind admin.DiscardKind) error {
+	s.pending[identify(r)] = kind
 	return nil
 }
 
 func (s *saver) Commit() error {
-	for _, id := range s.pending {
-		s.history.saved.Store(id, true)
+	for id, kind := range s.pending {
+		s.history.saved.Store(id, kind)
 	}
 	totals.savedRecords.Add(int64(len(s.pending)))
 	return nil
@@ -239,6 +254,35 @@ func (p *pair) describe(ctx context.Context) (map[kafka.TopicPartition]mirrortag
 		}
 	}
 	return all, nil
+}
+
+// checkLags checks for some seconds that each known lag accounts for all records that the source has acknowledged,
+// apart from those of the last moments.
+func (p *pair) checkLags(ctx context.Context) error {
+	for began := time.Now(); time.Since(began) < 2*lagDelay && pause(ctx, time.Second); {
+		asked := time.Now()
+		all, _ := p.describe(ctx) // An error makes no statement.
+		for tp, status := range all {
+			acked := p.applications.term.endAt(tp, asked.Add(-lagDelay))
+			if status.Lag != mirrortag.UnknownLag && status.End+status.Lag.Records < acked {
+				p.standby.must(fmt.Errorf("false statement: %v has the status %+v, but the source has acknowledged "+
+					"offset %d more than %v ago", tp, status, acked-1, lagDelay))
+			}
+		}
+	}
+	return nil
+}
+
+// isolateSourceBroker separates a broker from the rest of its cluster, but not from the mirror. It goes on acting as
+// the leader of partitions that have new leaders.
+func (p *pair) isolateSourceBroker() {
+	p.primary.awaitRecovery()
+	m := sim.Pick(p.RNG, p.primary.brokers...)
+	others := slices.DeleteFunc(slices.Clone(p.primary.machines), func(other *machine) bool { return other == m })
+	p.primary.logEvent("%v becomes a stale leader", m)
+	defer p.primary.network.cut(linksBetween([]*machine{m}, others)...)()
+	time.Sleep(2 * sessionTimeout)
+	p.standby.must(p.checkLags(p.standby.ctx))
 }
 
 // resyncMissedDeletes follows the hint of a partition that has halted because of shortRetention.

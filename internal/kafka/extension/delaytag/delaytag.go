@@ -12,11 +12,14 @@ import (
 // describe.
 var Status = storetag.Method[struct{}, []PartitionStatus]{Name: "delay.status"}
 
+// Hidden replaces the name of a target.
+const Hidden = "[hidden]"
+
 // PartitionStatus describes one partition of a delay topic.
 type PartitionStatus struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
-	// Target is the topic that receives the records.
+	// Target is the topic that receives the records. It is Hidden if the caller may neither describe it nor read Topic.
 	Target string `json:"target"`
 	// Waiting is the number of records that are not delivered yet. Limit is the partition's share of
 	// moldau.delay.max.records.

@@ -36,13 +36,14 @@ var (
 	// Report returns the Outcome of each Stopped topic, and for any other topic the Outcome that Stop would have now.
 	// The permissions are those of Describe.
 	Report = storetag.Method[Selection, []Outcome]{Name: "mirror-report"}
-	// Compare compares local topics with the source, and changes nothing. It needs the permission ALTER on the mirror,
-	// or on the cluster if CompareArgs.Spec is set.
+	// Compare compares local topics with the source, and changes nothing. It fails if it cannot read something that it
+	// must compare. It needs the permission ALTER on the mirror, or on the cluster if CompareArgs.Spec is set.
 	Compare = storetag.Method[CompareArgs, []Difference]{Name: "mirror-compare"}
 	// Freeze makes the selected local topics Frozen topics of the mirror, so that a Difference remains valid. Stop
 	// makes them writable again.
 	Freeze = storetag.Method[Selection, struct{}]{Name: "mirror-freeze", Permission: kmsg.ACLOperationAlter}
-	// Resume discards records of Frozen topics and then mirrors these topics.
+	// Resume discards records of Frozen topics and then mirrors these topics. It moves the offsets of groups back to
+	// PartitionDifference.OffsetLimit.
 	Resume = storetag.Method[ResumeArgs, struct{}]{Name: "mirror-resume", Permission: kmsg.ACLOperationAlter}
 )
 
@@ -77,6 +78,8 @@ type CompareArgs struct {
 	Selection
 	// Spec, if not nil, replaces the stored one. The mirror then need not exist.
 	Spec *Spec `json:"spec,omitempty"`
+	// Consumers requests Difference.Consumers.
+	Consumers bool `json:"consumers,omitempty"`
 }
 
 // ResumeArgs are the arguments of Resume.

@@ -12,8 +12,12 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// Hidden replaces a secret in the properties that Describe returns.
+// Hidden replaces a secret in the properties that Describe returns, and a pattern that the caller may not see.
 const Hidden = "[hidden]"
+
+// DrillPrefix starts the names of the temporary topic, the group and the transactional ID of a drill. Mirrors do not
+// copy such a topic.
+const DrillPrefix = "__moldau-drill-"
 
 // DefaultSyncInterval is the interval of a Spec whose SyncIntervalMs is 0.
 const DefaultSyncInterval = time.Second
@@ -25,8 +29,8 @@ type Spec struct {
 	// Source holds the client properties for the source cluster: bootstrap.servers, security.protocol, ssl.* and
 	// sasl.*. Brokers read the files that they name, and only from the directories that connectors may read.
 	Source map[string]string `json:"source"`
-	// Topics selects among the topics that are not internal (kafka.IsInternal). A topic that is already mirrored stays
-	// mirrored if it no longer matches.
+	// Topics selects the topics. An internal topic (kafka.IsInternal) is selected only by its exact name. A topic that
+	// is already mirrored stays mirrored if it no longer matches.
 	Topics Filter `json:"topics,omitzero"`
 	// Groups selects the groups whose offsets in the mirrored topics are copied.
 	Groups Filter `json:"groups,omitzero"`
@@ -105,6 +109,11 @@ func (f Filter) Compile() (func(name string) bool, error) {
 	}, cmp.Or(includeErr, excludeErr)
 }
 
+// Names reports whether a pattern of Include is exactly a name, with or without escaped dots.
+func (f Filter) Names(name string) bool {
+	return slices.Contains(f.Include, name) || slices.Contains(f.Include, regexp.QuoteMeta(name))
+}
+
 // compileAny returns an expression for the names that match one of the patterns, or nil if there is no pattern.
 func compileAny(patterns []string) (all *regexp.Regexp, _ error) {
 	var text []byte
@@ -112,6 +121,9 @@ func compileAny(patterns []string) (all *regexp.Regexp, _ error) {
 		text = fmt.Appendf(text, "|(?:%s)", pattern)
 		if len(text) > maxFilterSize {
 			return nil, fmt.Errorf("the patterns are longer than %d bytes", maxFilterSize)
+		}
+		if pattern == Hidden {
+			return nil, errors.New("a pattern is " + Hidden + ": read the mirror as a user who may alter it")
 		}
 		if _, err := regexp.Compile(pattern); err != nil {
 			return nil, fmt.Errorf("%q is not a regular expression such as 'orders.*': %w", pattern, err)

@@ -1,5 +1,12 @@
 package mirrortag
 
+import (
+	"slices"
+	"time"
+
+	"moldau.dev/moldau/internal/base/verdict"
+)
+
 // Unknown is the value of an offset, a count or a duration that is not known.
 const Unknown = -1
 
@@ -16,6 +23,8 @@ const (
 	Stopped    State = "stopped"
 	Frozen     State = "frozen"
 	Truncating State = "truncating"
+	// Unreadable replaces a stored state that this version cannot decode. Only Frozen can follow it.
+	Unreadable State = "unreadable"
 )
 
 // IsReadOnly reports whether a topic in this state refuses producers. A topic of no mirror has the empty state.
@@ -34,7 +43,8 @@ type Mirror struct {
 	Topics []Topic    `json:"topics"`
 }
 
-// Lag is the distance to the source. Both fields are Unknown while the source is silent or a partition is halted.
+// Lag is the distance to the source. Both fields are Unknown while the source is silent, its replicas do not confirm
+// their leader, or a partition is halted.
 type Lag struct {
 	// Records is the number of the source's committed offsets that are not committed here.
 	Records int64 `json:"records"`
@@ -66,6 +76,15 @@ type SyncStatus struct {
 	Error string `json:"error,omitempty"`
 	// Problems lists the topics, settings, groups and ACLs that could not be copied.
 	Problems []Problem `json:"problems,omitempty"`
+	// Unselected is nil until this broker has read the source's lists of topics and groups.
+	Unselected *Unselected `json:"unselected,omitempty"`
+}
+
+// Unselected names the topics and groups of the source that a mirror does not select. Each list is sorted, and ends
+// after 1,000 names. The topics that hold the state of the source's own brokers are left out.
+type Unselected struct {
+	Topics []string `json:"topics,omitempty"`
+	Groups []string `json:"groups,omitempty"`
 }
 
 // Problem is something that a mirror has not copied. Message is complete without Topic and Group, which may be empty.
@@ -85,11 +104,19 @@ type Topic struct {
 	NumPartitions int   `json:"numPartitions"`
 	// Lag is zero for a Stopped topic. It is unknown during a failover or a failback.
 	Lag Lag `json:"lag"`
-	// Skipped is the sum of Partition.Skipped, and Error is the first Partition.Error.
-	Skipped int64  `json:"skipped,omitempty"`
-	Error   string `json:"error,omitempty"`
+	// Skipped is the sum of Partition.Skipped, SkippedAtMs is the latest of their times, and Error is the first
+	// Partition.Error.
+	Skipped     int64  `json:"skipped,omitempty"`
+	SkippedAtMs int64  `json:"skippedAtMs,omitempty"`
+	Error       string `json:"error,omitempty"`
 	// Partitions is empty for a Stopped topic.
 	Partitions []Partition `json:"partitions,omitempty"`
+}
+
+// HasSkippedRecently reports whether the source has deleted uncopied records within the last day, or at an
+// unknown time.
+func (t *Topic) HasSkippedRecently(now time.Time) bool {
+	return t.Skipped > 0 && (t.SkippedAtMs == 0 || now.Sub(time.UnixMilli(t.SkippedAtMs)) < 24*time.Hour)
 }
 
 // Partition is the status of a read-only partition.
@@ -103,8 +130,10 @@ type Partition struct {
 	Lag       Lag   `json:"lag"`
 	// CompleteAtMs is the last Unix time at which the partition had all records of the source, or 0 if it is unknown.
 	CompleteAtMs int64 `json:"completeAtMs,omitempty"`
-	// Skipped is the number of offsets that the source deleted before the current leader could copy them.
-	Skipped int64 `json:"skipped,omitempty"`
+	// Skipped is the number of offsets that the source deleted before they were copied, since the topic was created or
+	// truncated. SkippedAtMs is the Unix time at which the mirror last noticed that.
+	Skipped     int64 `json:"skipped,omitempty"`
+	SkippedAtMs int64 `json:"skippedAtMs,omitempty"`
 	// Halt is set if the partition is not copied until an operator acts.
 	Halt Halt `json:"halt,omitempty"`
 	// Error explains Halt, or a temporary failure.
@@ -137,7 +166,7 @@ func (h Halt) Hint(mirror, topic string) string {
 		keep
 }
 
-// Readiness shows whether topics can be promoted without loss. That is the case if all its fields are empty.
+// Readiness shows whether topics can be promoted without loss. That is the case if it lists no Problem.
 type Readiness struct {
 	// Waiting lists the conditions that end by themselves or when producers stop, such as lag.
 	Waiting []Problem `json:"waiting,omitempty"`
@@ -145,6 +174,8 @@ type Readiness struct {
 	Consumers []Problem `json:"consumers,omitempty"`
 	// Blocked lists the conditions that need an operator, such as a halted partition.
 	Blocked []Problem `json:"blocked,omitempty"`
+	// Unselected names what stays in the source. It is nil if the source's lists could not be read.
+	Unselected *Unselected `json:"unselected,omitempty"`
 }
 
 // Outcome describes a topic at the moment at which its mirroring stopped.
@@ -186,12 +217,26 @@ type Difference struct {
 	// from it. The failback was then probably started in the wrong cluster.
 	IsOriginal bool `json:"original,omitempty"`
 	// Recopy, if not empty, tells why Resume deletes the local topic and copies it from its start.
-	Recopy     string                `json:"recopy,omitempty"`
-	Partitions []PartitionDifference `json:"partitions"`
+	Recopy string `json:"recopy,omitempty"`
+	// Verdict is proven if the local topic is a copy of the source's. It may be behind, but has no other records, and
+	// lacks none at its start.
+	Verdict verdict.Verdict `json:"verdict"`
+	// Consumers names the local groups that have members for the topic. It is set only on request, and only if
+	// MovesConsumers reports true. Resume then fails unless it is empty.
+	Consumers []string `json:"consumers,omitempty"`
+	// ExpiredBeforeMs is the timestamp below which records are older than the source's retention.ms, or 0.
+	ExpiredBeforeMs int64                 `json:"expiredBeforeMs,omitempty"`
+	Partitions      []PartitionDifference `json:"partitions"`
+}
+
+// MovesConsumers reports whether Resume removes offsets that a running consumer may have reached.
+func (d *Difference) MovesConsumers() bool {
+	return d.Recopy != "" ||
+		slices.ContainsFunc(d.Partitions, func(p PartitionDifference) bool { return min(p.Common, p.ResumeAt) < p.End })
 }
 
 // PartitionDifference compares one partition. The local records from Common up to End are not known to be in the
-// source, and Resume discards them.
+// source, and Resume discards them. The mirror then also deletes the local records below SourceStart.
 type PartitionDifference struct {
 	Partition int32 `json:"partition"`
 	// Start and End are the local log start offset and high watermark. Common is between them.
@@ -201,12 +246,28 @@ type PartitionDifference struct {
 	// SourceStart and SourceEnd are the source's log start offset and high watermark.
 	SourceStart int64 `json:"sourceStart"`
 	SourceEnd   int64 `json:"sourceEnd"`
-	// ResumeAt is the offset from which the source is copied. It is Common unless the logs have no common records.
+	// ResumeAt is the offset from which the source is copied. It is Common unless the logs have no common records, or
+	// LacksStart is true.
 	ResumeAt int64 `json:"resumeAt"`
-	// IsRefilled is true if Resume empties the partition and copies the common records again. Compaction may have
-	// removed some of them because of the discarded records.
+	// LacksStart is true if the source has records before Start that its retention settings still keep.
+	LacksStart bool `json:"lacksStart,omitempty"`
+	// UnverifiedEnd is the offset below which it is unknown whether the source has or had a discarded record.
+	UnverifiedEnd int64 `json:"unverifiedEnd,omitempty"`
+	// IsRefilled is true if Resume empties the partition and copies the common records again. That is necessary if
+	// LacksStart is true, or if compaction may have removed some of them because of the discarded records.
 	IsRefilled bool `json:"refilled,omitempty"`
 	// Aborted lists the transactions that began before Common, and that the source aborted when it failed over. The
 	// local log may have committed them after Common, so their records are lost as well.
 	Aborted []Transaction `json:"aborted,omitempty"`
+	// Undecided is the number of offsets before Common that are not stable in the source. The source may still abort
+	// their transactions, so Aborted cannot list them.
+	Undecided int64 `json:"undecided,omitempty"`
+}
+
+// OffsetLimit returns the highest offset that a group may keep. A group with a higher one would skip records.
+func (p *PartitionDifference) OffsetLimit() int64 {
+	if p.Common > p.Start {
+		return p.Common
+	}
+	return min(p.Start, p.SourceStart)
 }

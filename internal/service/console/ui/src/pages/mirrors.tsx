@@ -38,7 +38,13 @@ interface Status {
   sourceClusterId: string;
   stopped?: boolean;
   lag: Lag;
-  sync: { syncedAtMs?: number; groups: number; error?: string; problems?: { message: string; hint?: string }[] };
+  sync: {
+    syncedAtMs?: number;
+    groups: number;
+    error?: string;
+    problems?: { message: string; hint?: string }[];
+    unselected?: { topics?: string[]; groups?: string[] };
+  };
   topics: Topic[];
   halted: { topic: string; partition: number; reason: string; error: string; hint: string }[];
 }
@@ -217,9 +223,10 @@ const Topics = ({ rows }: { rows: Topic[] }) => (
   </>
 );
 
-function Definition({ of: { spec, sourceClusterId } }: { of: Status }) {
+function Definition({ of: { spec, sourceClusterId, sync } }: { of: Status }) {
   const selected = ({ include, exclude }: Filter = {}) =>
     (include?.join(", ") ?? "all") + (exclude ? `, except ${exclude.join(", ")}` : "");
+  const others = (names?: string[]) => (sync.unselected ? names?.join(", ") || "none" : "unknown");
   const copied = (isCopied?: boolean) => (isCopied ? "copied" : "not copied");
   return (
     <>
@@ -231,6 +238,8 @@ function Definition({ of: { spec, sourceClusterId } }: { of: Status }) {
           ...spec.source,
           Topics: selected(spec.topics),
           Groups: selected(spec.groups),
+          "Topics that stay in the source": others(sync.unselected?.topics),
+          "Groups that stay in the source": others(sync.unselected?.groups),
           Schemas: copied(!spec.skipSchemas),
           "Connectors and SQL": copied(!spec.skipDefinitions),
           ACLs: copied(spec.acls),

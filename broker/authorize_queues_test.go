@@ -1,0 +1,153 @@
+package broker
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/kafka/acl"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/extension/delaytag"
+	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
+	"moldau.dev/moldau/internal/kafka/queueheader"
+)
+
+// securedNode is a node with the clients of a super user and of alice, who starts without permissions.
+type securedNode struct {
+	*testNode
+	root, alice *admin.Client
+	logged      func() string
+}
+
+func startSecuredNode(t *testing.T) *securedNode {
+	t.Parallel()
+	n := &securedNode{testNode: &testNode{t: t, cfg: Config{Overrides: securedSettings(
+		"listeners=PLAINTEXT://localhost:0,CONTROLLER://localhost:0", "controller.quorum.bootstrap.servers=localhost:0",
+		"moldau.http.listener=", "log.dirs="+t.TempDir(), "share.coordinator.state.topic.num.partitions=1",
+	)}}}
+	n.logged = logToFile(t, &n.cfg)
+	n.start()
+	as := func(user string) *admin.Client {
+		return admin.New(n.client(loginAs(user)), admin.Options{NewClient: func(opts ...kgo.Opt) (*kgo.Client, error) {
+			return n.client(append(opts, loginAs(user))...), nil
+		}})
+	}
+	n.root, n.alice = as("root"), as("alice")
+	return n
+}
+
+func (n *securedNode) allow(op kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) {
+	n.t.Helper()
+	before, _, _ := n.shared.authorizer.Stats()
+	req := &kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{acl.Binding{
+		Pattern: acl.Pattern{Type: kind, Name: name, PatternType: acl.Literal}, Principal: "User:alice", Host: "*",
+		Operation: op, Permission: acl.Allow,
+	}.ToCreation()}}
+	must.Get(req.RequestWith(n.t.Context(), n.client(loginAs("root"))))(n.t)
+	must.Eventually(n.t, "the node has applied the ACL", func() bool {
+		now, _, _ := n.shared.authorizer.Stats()
+		return now > before
+	})
+}
+
+func (n *securedNode) create(topic string, configs map[string]*string) {
+	n.t.Helper()
+	must.Get(kadm.NewClient(n.client(loginAs("root"))).CreateTopic(n.t.Context(), 1, 1, configs, topic))(n.t)
+}
+
+func (n *securedNode) setGroup(user string, settings ...string) error {
+	resource := kmsg.IncrementalAlterConfigsRequestResource{
+		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "workers",
+	}
+	for _, setting := range settings {
+		name, value, _ := strings.Cut(setting, "=")
+		resource.Configs = append(resource.Configs,
+			kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: name, Value: &value})
+	}
+	req := &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{resource}}
+	resp := must.Get(req.RequestWith(n.t.Context(), n.client(loginAs(user))))(n.t)
+	return kerr.ErrorForCode(resp.Resources[0].ErrorCode)
+}
+
+func TestDeadLettersNeedThePermissionsOfTheirAuthor(t *testing.T) {
+	n := startSecuredNode(t)
+	n.create("payroll", nil)
+	n.create("dlq.shop", map[string]*string{"errors.deadletterqueue.group.enable": new("true")})
+	n.allow(kmsg.ACLOperationAlterConfigs, kmsg.ACLResourceTypeGroup, "workers")
+	must.OK(t, n.setGroup("root", "share.auto.offset.reset=earliest", config.DeadLetterTopicKey+"=dlq.shop",
+		"errors.deadletterqueue.copy.record.enable=true"))
+	expiry := []string{"moldau.share.record.max.age.ms=1", "moldau.share.expired.deadletter.enable=true"}
+	if err := n.setGroup("alice", expiry...); !errors.Is(err, kerr.TopicAuthorizationFailed) {
+		t.Fatalf("without WRITE on the dead-letter topic: got %v", err)
+	}
+	n.allow(kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTopic, "dlq.shop")
+	must.OK(t, n.setGroup("alice", append(expiry, config.DeadLetterAuthorKey+"=User:root@")...))
+	must.Eventually(t, "alice is the author", func() bool {
+		return n.shared.settings.Group("workers").Queue.DeadLetterAuthor.Principal == "User:alice"
+	})
+
+	secret := &kgo.Record{Topic: "payroll", Timestamp: time.Now().Add(-time.Minute)}
+	must.OK(t, n.client(loginAs("root")).ProduceSync(t.Context(), secret).FirstErr())
+	worker := n.client(loginAs("root"), kgo.ShareGroup("workers"), kgo.ConsumeTopics("payroll"))
+	go worker.PollFetches(t.Context())
+	stats := &n.broker.shares.Stats
+	must.Eventually(t, "the letter waits", func() bool {
+		return stats.DeadLetters.Load() > 0 || strings.Contains(n.logged(), "alice needs READ on the topic payroll")
+	})
+	if stats.DeadLetters.Load() > 0 {
+		t.Fatal("the broker has copied a record that alice may not read")
+	}
+	must.OK(t, n.setGroup("root", config.DeadLetterAuthorKey+"=me"))
+	must.Eventually(t, "the letter is written", func() bool { return stats.DeadLetters.Load() == 1 })
+}
+
+func TestForeignDelayTopicIsOnlyAPartialFailure(t *testing.T) {
+	n, ctx := startSecuredNode(t), t.Context()
+	n.create("payroll", nil)
+	must.Get(n.root.EnableDelays(ctx, "payroll"))(t)
+	n.create("app.x", map[string]*string{config.DelayTargetKey: new("payroll")})
+	n.allow(kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic, "app.x")
+	must.Eventually(t, "the target is hidden", func() bool {
+		topics, _ := n.alice.ListDelayTopics(ctx)
+		return len(topics) == 1 && topics[0].Target == delaytag.Hidden
+	})
+
+	n.allow(kmsg.ACLOperationAll, kmsg.ACLResourceTypeTopic, "payroll")
+	n.allow(kmsg.ACLOperationAll, kmsg.ACLResourceTypeTopic, "payroll.delayed")
+	job := &kgo.Record{Topic: "payroll.delayed", Key: []byte("job"), Value: []byte("pay"), Headers: []kgo.RecordHeader{
+		{Key: queueheader.DeliverAt, Value: fmt.Append(nil, time.Now().Add(time.Hour).UnixMilli())},
+	}}
+	must.OK(t, n.client(loginAs("alice")).ProduceSync(ctx, job).FirstErr())
+	canceled, err := n.alice.CancelDelayed(ctx, "payroll", job.Key)
+	if len(canceled) != 1 || !errors.Is(err, admin.ErrPartial) || !strings.Contains(err.Error(), "app.x") {
+		t.Errorf("canceled %v with the error %v", canceled, err)
+	}
+}
+
+func TestPatternsOfAMirrorAreHiddenLikeTopics(t *testing.T) {
+	n := startSecuredNode(t)
+	spec := mirrortag.Spec{
+		Name: "east", Source: map[string]string{"bootstrap.servers": startNode(t).Addr("PLAINTEXT").String()},
+		Topics: mirrortag.Filter{Include: []string{"payroll", "shop"}},
+	}
+	must.OK(t, n.root.PutMirror(t.Context(), mirrortag.PutArgs{Spec: spec, Create: true}))
+	n.allow(kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster, "kafka-cluster")
+	n.allow(kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic, "shop")
+	var status string
+	must.Eventually(t, "the pattern without a match is reported", func() bool {
+		status = fmt.Sprint(must.Get(n.alice.ListMirrors(t.Context()))(t))
+		return strings.Contains(status, `"shop" matches no topic`)
+	})
+	if strings.Contains(status, "payroll") {
+		t.Errorf("the status names a hidden topic: %s", status)
+	}
+}

@@ -1,0 +1,92 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/internal/base/verdict"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// A broker that has lost its controller can go on acting as the leader of a partition that has a new one. It responds
+// to every fetch, and has no new records. Its responses therefore prove nothing until the partition's other in-sync
+// replicas confirm its leader epoch. A new leader comes from these replicas, and rejects the old epoch (KIP-320).
+
+const (
+	// confirmTimeout limits the wait for the replicas.
+	confirmTimeout = 2 * time.Second
+	// confirmationLifetime is the age at which a confirmation no longer supports a lag.
+	confirmationLifetime = 6 * time.Second
+	// debuggingReplica is the replica ID with which a follower responds to ListOffsets too.
+	debuggingReplica = kafka.NodeID(-2)
+)
+
+// confirmLeaders sets the fields isLeader and hasDoubt of the probes that have not failed. The evidence is from after
+// the start of the call, so it also supports all earlier responses of the leaders.
+func (s *source) confirmLeaders(ctx context.Context, probes []*probe) {
+	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
+	defer cancel()
+	at, probes := time.Now(), selectProbes(probes, nil)
+	byWitness, byProbe := map[kafka.NodeID][]*probe{}, map[*probe][]*probe{}
+	for _, p := range probes {
+		for _, id := range p.isr {
+			if id != p.route.leader && p.route.epoch >= 0 {
+				question := &probe{tp: p.tp, route: p.route}
+				byWitness[id], byProbe[p] = append(byWitness[id], question), append(byProbe[p], question)
+			}
+		}
+	}
+	var all sync.WaitGroup
+	for id, questions := range byWitness {
+		all.Go(func() {
+			leader{client: s.lookups, id: id}.lookUpOffsets(ctx, questions, debuggingReplica,
+				func(*probe) int64 { return replica.EarliestTimestamp },
+				func(*probe, kafka.Offset) bool { return true })
+		})
+	}
+	all.Wait()
+	for _, p := range probes {
+		var responses []error
+		for _, question := range byProbe[p] {
+			responses, p.hasDoubt = append(responses, question.err), p.hasDoubt || question.err != nil
+		}
+		p.isLeader = countVotes(at, responses)
+	}
+}
+
+// countVotes returns whether a leader is the current one. responses holds the error of each other in-sync replica. A
+// majority that includes the leader is enough, because the remaining replicas cannot commit a record unless
+// min.insync.replicas is too low to survive their loss. If one of them has responded, it decides nevertheless.
+func countVotes(at time.Time, responses []error) verdict.Verdict {
+	votes := 1
+	var failure error
+	for _, err := range responses {
+		switch {
+		case errors.Is(err, kerr.FencedLeaderEpoch):
+			return verdict.Disprove(at, "the partition has a new leader in the source")
+		case err == nil, errors.Is(err, kerr.UnknownLeaderEpoch), errors.Is(err, kerr.NotLeaderForPartition):
+			votes++ // Other products than Kafka may not let a follower respond.
+		default:
+			failure = err
+		}
+	}
+	if 2*votes > len(responses)+1 {
+		return verdict.Prove(at)
+	}
+	return verdict.Unknownf("the source's replicas have not confirmed their leader: %v", failure)
+}
+
+// requireLeaders fails the probes whose leaders are not confirmed.
+func (s *source) requireLeaders(ctx context.Context, probes []*probe) {
+	s.confirmLeaders(ctx, probes)
+	for _, p := range selectProbes(probes, nil) {
+		if !p.isLeader.IsProven() {
+			p.err = errors.New(p.isLeader.Reason)
+		}
+	}
+}

@@ -1,0 +1,81 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/base/sorts"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+// The clusters roll their segments at different offsets, so retention leaves two equal logs with different starts. A
+// different start is a loss only if the source's settings still keep the records in between.
+
+// retention tells which records the settings of a source's topic allow to be deleted. The zero value keeps all.
+type retention struct {
+	// expiredBeforeMs is the timestamp below which records have expired.
+	expiredBeforeMs int64
+	// A log may be cut down to maxBytes if hasMaxBytes is true.
+	maxBytes    int64
+	hasMaxBytes bool
+}
+
+func parseRetention(configs []kmsg.DescribeConfigsResponseResourceConfig, now time.Time) (r retention) {
+	values := map[string]string{}
+	for _, c := range configs {
+		values[c.Name] = *cmp.Or(c.Value, new(string))
+	}
+	if policy, ok := values["cleanup.policy"]; ok && !strings.Contains(policy, "delete") {
+		return r
+	}
+	if ms, err := strconv.ParseInt(values["retention.ms"], 10, 64); err == nil && ms >= 0 {
+		r.expiredBeforeMs = max(now.UnixMilli()-ms, 0)
+	}
+	if size, err := strconv.ParseInt(values["retention.bytes"], 10, 64); err == nil && size >= 0 {
+		r.maxBytes, r.hasMaxBytes = size, true
+	}
+	return r
+}
+
+// compareStarts sets lacksStart. It returns the retention of each topic in which the starts of the logs differ.
+func (s *source) compareStarts(ctx context.Context, probes []*probe) map[string]retention {
+	probes = selectProbes(probes, func(p *probe) bool { return p.start != p.sourceStart })
+	retentions, failures := map[string]retention{}, map[string]error{}
+	for _, p := range probes {
+		retentions[p.tp.Topic] = retention{}
+	}
+	for topics := range slices.Chunk(sorts.SortedKeys(retentions), topicsPerDescribe) {
+		described, requestErr := s.readConfigs(ctx, kmsg.ConfigResourceTypeTopic, topics)
+		for _, name := range topics {
+			resource, ok := described[name]
+			if err := sourceError(resource.ErrorCode); !ok || err != nil {
+				err = cmp.Or(err, requestErr, errOmitted)
+				failures[name] = fmt.Errorf("cannot read the source's retention: %w", err)
+			}
+			retentions[name] = parseRetention(resource.Configs, time.Now())
+		}
+	}
+	for _, p := range probes {
+		p.err = failures[p.tp.Topic]
+	}
+	probes = selectProbes(probes, func(p *probe) bool {
+		r := retentions[p.tp.Topic]
+		return p.sourceStart < p.start && (!r.hasMaxBytes || p.replica.TotalSize() < r.maxBytes)
+	})
+	s.askLeaders(probes, func(l leader, probes []*probe) {
+		l.lookUpOffsets(ctx, probes, kafka.NoNode,
+			func(p *probe) int64 { return retentions[p.tp.Topic].expiredBeforeMs },
+			func(p *probe, firstKept kafka.Offset) bool {
+				p.lacksStart = firstKept >= 0 && firstKept < p.start
+				return true
+			})
+	})
+	return retentions
+}

@@ -1,0 +1,275 @@
+package broker_test
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/client"
+	"moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
+)
+
+func (s *site) set(name, value string) {
+	s.t.Helper()
+	configs := []kadm.AlterConfig{{Name: name, Value: &value}}
+	must.OK(s.t, must.Get(s.kadm.AlterTopicConfigs(s.t.Context(), configs, "a"))(s.t)[0].Err)
+}
+
+func (s *site) deleteBelow(offset int64) {
+	s.t.Helper()
+	must.OK(s.t, must.Get(s.kadm.DeleteRecords(s.t.Context(), offsetInA(offset)))(s.t).Error())
+}
+
+func (s *site) promote() *admin.MirrorReport {
+	s.t.Helper()
+	return must.Get(s.admin.PromoteMirror(s.t.Context(), admin.StopMirrorRequest{Selection: east}))(s.t)
+}
+
+// startFailedOverPair returns two writable clusters whose topic "a" has the values.
+func startFailedOverPair(t *testing.T, values ...string) (old, active *site) {
+	old, active = startPair(t)
+	for _, value := range values {
+		old.Produce("a", value)
+	}
+	active.mirror(old)
+	active.awaitEnd("a", int64(len(values)))
+	active.failover()
+	return old, active
+}
+
+func TestFailbackCopiesTheStartThatOnlyTheSourceHas(t *testing.T) {
+	old, active := startFailedOverPair(t, "0", "1", "2")
+	old.deleteBelow(2)
+	old.commit("local", 3)
+	old.follow(active)
+	old.promote()
+	old.WantRecords("a", "0", "1", "2")
+	old.awaitOffset("local", 3)
+}
+
+func TestResyncSavesTheStartThatOnlyTheStandbyHas(t *testing.T) {
+	old, active := startFailedOverPair(t, "0", "1", "2")
+	active.deleteBelow(2)
+	old.follow(active, "unverified 0", "unverified 1")
+}
+
+func TestExpiredStartIsNoDifference(t *testing.T) {
+	for _, isLocal := range []bool{true, false} {
+		t.Run(fmt.Sprint("deleted locally: ", isLocal), func(t *testing.T) {
+			t.Parallel()
+			// The brokers never apply the retention, and the test deletes the expired record on one side.
+			const never = "log.retention.check.interval.ms=86400000"
+			old, active := startSite(t, 1, never), startSite(t, 1, never)
+			old.CreateTopic("a", 1, "retention.ms=3600000")
+			expired := &kgo.Record{Topic: "a", Timestamp: time.Now().Add(-2 * time.Hour)}
+			must.OK(t, old.Client().ProduceSync(t.Context(), expired).FirstErr())
+			old.Produce("a", "kept")
+			active.mirror(old)
+			active.awaitEnd("a", 2)
+			active.failover()
+			map[bool]*site{true: old, false: active}[isLocal].deleteBelow(1)
+			request := admin.FailbackRequest{Selection: east, Spec: active.spec()}
+			plan := must.Get(old.admin.PlanFailback(t.Context(), request))(t)
+			if len(plan.Discards) > 0 || !plan.Topics[0].Verdict.IsProven() {
+				t.Errorf("got the plan %+v", plan)
+			}
+		})
+	}
+}
+
+func TestPromotionRefusesACopyThatLacksItsStart(t *testing.T) {
+	t.Parallel()
+	source := startSite(t, 1, "log.retention.check.interval.ms=86400000")
+	standby := startSite(t, 1, "log.retention.check.interval.ms=10")
+	source.CreateTopic("a", 1, "retention.ms=1")
+	source.Produce("a", "old")
+	standby.mirror(source)
+	standby.await("a", "only the copy expires", func(p mirrortag.Partition) bool { return p.Start == 1 })
+	source.set("retention.ms", "-1")
+	_, err := standby.admin.PromoteMirror(t.Context(), admin.StopMirrorRequest{Selection: east})
+	if !strings.Contains(fmt.Sprint(err), "a-0 lacks the source's records before offset 1") {
+		t.Fatalf("got %v, want a blocked promotion", err)
+	}
+	standby.follow(source)
+	standby.promote()
+	standby.WantRecords("a", "old")
+}
+
+func TestGroupOfTheStandbyKeepsItsPlaceAfterACycle(t *testing.T) {
+	source, standby := startFailedOverPair(t, "0", "1", "2")
+	standby.commit("report", 1)
+	source.follow(standby)
+	source.promote()
+	standby.commit("report", 2)
+	standby.follow(source)
+	standby.awaitOffset("report", 2)
+	standby.commit("report", 3)
+	standby.promote() // It would wait if the mirror reported a conflict.
+	standby.awaitOffset("report", 3)
+}
+
+func TestGroupGoesBackIfItsOutputWasDiscarded(t *testing.T) {
+	old, active := startPair(t)
+	old.CreateTopic("output", 1)
+	old.Produce("a", "0", "1")
+	old.commit("g", 1)
+	active.mirror(old)
+	active.awaitOffset("g", 1)
+	active.failover()
+	old.Produce("output", "from 1")
+	old.commit("g", 2)
+	old.follow(active, "from 1")
+	old.awaitOffset("g", 1)
+}
+
+func TestShareGroupOfTheStandbyIsNotMovedBack(t *testing.T) {
+	source, standby := startPair(t)
+	source.Produce("a", "0", "1", "2")
+	startOf := func(s *site) int64 {
+		queue := &client.Group{Group: "q", Type: client.ShareGroup}
+		return client.FetchProgress(t.Context(), s.Client(), queue)["q"].Offsets["a"][0].At
+	}
+	move := func(s *site, at int64) {
+		must.Eventually(t, "the start offset moves", func() bool {
+			s.kadm.AlterShareGroupOffsets(t.Context(), "q", offsetInA(at))
+			return startOf(s) == at
+		})
+	}
+	move(source, 2)
+	standby.mirror(source)
+	must.Eventually(t, "the start offset is copied", func() bool { return startOf(standby) == 2 })
+	move(standby, 3)
+	standby.awaitProblem("has also consumed in this cluster")
+	if got := startOf(standby); got != 3 {
+		t.Errorf("the share group starts at %d, want 3", got)
+	}
+	move(source, 1)
+	must.Eventually(t, "a reset in the source is copied", func() bool { return startOf(standby) == 1 })
+}
+
+func TestFailbackWaitsForTheConsumersOfDiscardedRecords(t *testing.T) {
+	old, active := startFailedOverPair(t, "common")
+	old.Produce("a", "late")
+	consumer := old.Client(kgo.ConsumerGroup("local"), kgo.ConsumeTopics("a"), kgo.DisableAutoCommit())
+	var read []*kgo.Record
+	for len(read) < 2 {
+		read = append(read, consumer.PollFetches(t.Context()).Records()...)
+	}
+	old.mirror(active)
+	old.freeze("a")
+	plan := must.Get(old.admin.PlanFailback(t.Context(), admin.FailbackRequest{Selection: east}))(t)
+	if got := plan.Topics[0].Consumers; !slices.Equal(got, []string{"local"}) {
+		t.Errorf("the plan names the consumers %v", got)
+	}
+	request := mirrortag.Resume.NewRequest(mirrortag.ResumeArgs{Mirror: east.Mirror, Topics: plan.Topics})
+	_, err := mirrortag.Resume.ResultOf(must.Get(old.Client().Request(t.Context(), request))(t))
+	if !strings.Contains(fmt.Sprint(err), "the group local still consumes") {
+		t.Fatalf("got %v, want a refusal", err)
+	}
+	must.OK(t, consumer.CommitRecords(t.Context(), read...))
+	must.OK(t, consumer.LeaveGroupContext(t.Context()))
+	old.follow(active, "late")
+	old.awaitOffset("local", 1)
+}
+
+func TestNamedInternalTopicIsCopiedAndTheOthersAreListed(t *testing.T) {
+	source, standby := startPair(t)
+	const named, other = "__debezium-heartbeat.shop", "_confluent-command"
+	for _, topic := range []string{named, other} {
+		source.CreateTopic(topic, 1)
+	}
+	source.commit("stays", 0)
+	spec := *source.spec()
+	spec.Topics.Include, spec.Groups.Exclude = []string{".*", "__consumer_offsets"}, []string{"stays"}
+	err := standby.admin.PutMirror(t.Context(), mirrortag.PutArgs{Spec: spec, Create: true})
+	if !strings.Contains(fmt.Sprint(err), "cannot copy the topic __consumer_offsets") {
+		t.Errorf("got %v, want a refusal", err)
+	}
+	spec.Topics.Include[1] = named
+	must.OK(t, standby.admin.PutMirror(t.Context(), mirrortag.PutArgs{Spec: spec, Create: true}))
+	report := standby.promote()
+	if got := fmt.Sprint(report.Topics[0].Topic, *report.Unselected); got != named+"{["+other+"] [stays]}" {
+		t.Errorf("got the first topic and the unselected names %s", got)
+	}
+}
+
+func TestKeysAreComparedIfTheSettingsWereNotWatched(t *testing.T) {
+	for name, second := range map[string]string{"erased": "", "replaced": "new"} {
+		t.Run(name, func(t *testing.T) {
+			source, standby := startPair(t, compacted...)
+			source.put("user", "secret")
+			standby.mirror(source)
+			standby.awaitEnd("a", 1)
+			standby.Broker(1).Stop()
+			source.set("delete.retention.ms", "1")
+			source.put("user", second)
+			source.put("user", second)
+			end := int64(3)
+			must.Eventually(t, "compaction leaves a hole", func() bool {
+				source.put("other", "x")
+				end++
+				first := source.Records("a", 1)[0]
+				return first.Offset >= 2 && first.Value != nil
+			})
+			source.set("delete.retention.ms", "86400000")
+			standby.Broker(1).Start()
+			if second == "" {
+				standby.awaitHalt(mirrortag.MissedDeletes)
+			} else {
+				standby.awaitEnd("a", end)
+			}
+		})
+	}
+}
+
+func TestDrillWithoutItsSourceIsUnknown(t *testing.T) {
+	source, standby := startPair(t)
+	standby.mirror(source)
+	standby.awaitEnd("a", 0)
+	source.Broker(1).Kill()
+	standby.await("a", "the lag is unknown", func(p mirrortag.Partition) bool { return p.Lag == mirrortag.UnknownLag })
+	checks, err := standby.admin.DrillMirror(t.Context(), east)
+	if err != nil && !errors.Is(err, admin.ErrPartial) {
+		t.Fatal(err)
+	}
+	for _, c := range checks {
+		if (c.Name == "lag" || c.Name == "source") && c.Status != admin.StatusUnknown {
+			t.Errorf("got %+v, want an unknown result", c)
+		}
+	}
+}
+
+func TestCommitThatTheSourceHasLostIsSavedAsUnverified(t *testing.T) {
+	source, standby := startPair(t)
+	source.Produce("a", "stable")
+	producer := source.Client(kgo.TransactionalID("t"), kgo.TransactionTimeout(10*time.Minute))
+	must.OK(t, producer.BeginTransaction())
+	must.OK(t, send(t, producer, "a", "undecided"))
+	source.Broker(1).Restart()
+	standby.mirror(source)
+	must.OK(t, client.CommitTransaction(t.Context(), producer))
+	standby.awaitEnd("a", 3)
+	source.Broker(1).PowerFailure()
+	source.Broker(1).Start()
+	standby.awaitHalt(mirrortag.Diverged)
+	standby.follow(source, "unverified undecided")
+}
+
+func TestPromotionAbortsATransactionThatStaysOpenInTheSource(t *testing.T) {
+	source, standby := startPair(t)
+	producer := source.Client(kgo.TransactionalID("t"), kgo.TransactionTimeout(10*time.Minute))
+	must.OK(t, producer.BeginTransaction())
+	must.OK(t, send(t, producer, "a", "open"))
+	standby.mirror(source)
+	if got := standby.promote().Topics[0].Aborted; len(got) != 1 {
+		t.Errorf("got the aborted transactions %v, want one", got)
+	}
+}
