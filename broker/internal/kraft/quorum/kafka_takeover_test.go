@@ -49,7 +49,7 @@ func newKafkaWrittenFS(t *testing.T, inSnapshot, end kafka.Offset) *memfs.FS {
 	}, h.Offset, h.Offset)
 	must(err)
 	for i := inSnapshot; i < end; i++ {
-		batches, err := encodeResult(controller.Result{Records: change(i)}, i*size, epoch, time.Now().UnixMilli())
+		batches, err := encodeResult(controller.Result{Records: change(i)}, i*size, epoch, int64(i))
 		must(err)
 		_, err = log.AppendAsFollower(batches[0], epoch)
 		must(err)

@@ -46,6 +46,8 @@ type metadataLog struct {
 	// epochs holds the position after the first record of each epoch.
 	epochs []logPosition
 	recent recentBatches
+	// hasMetadata is true if the log has had a batch that is not a control batch since it was opened.
+	hasMetadata bool
 	// voters holds the voter sets from the control batches up to end.
 	voters voterHistory
 }
@@ -108,6 +110,7 @@ func (l *metadataLog) advance(b record.Batch) {
 	if n := len(l.epochs); n == 0 || l.epochs[n-1].epoch != b.LeaderEpoch() {
 		l.epochs = append(l.epochs, logPosition{offset: b.BaseOffset() + 1, epoch: b.LeaderEpoch()})
 	}
+	l.hasMetadata = l.hasMetadata || !b.IsControl()
 	if b.IsControl() {
 		if err := l.voters.apply(b); err != nil {
 			l.options.Logger.Error("Skipping an unreadable control batch of the metadata log",

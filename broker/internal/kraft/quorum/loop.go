@@ -1,6 +1,7 @@
 package quorum
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -62,6 +63,8 @@ type leadership struct {
 	failover       fastFailover
 	// heardLeader is set if the last message came from a leader, and the next heartbeat is not overdue yet.
 	heardLeader bool
+	// otherHistory is the first error of checkHistory. It ends the loop.
+	otherHistory error
 	// These maps are keyed by raft ID. lastHeard is when each node last sent a message, caughtUp is when it last had
 	// all committed records, and snapshotsSent is when it was sent a snapshot.
 	lastHeard, snapshotsSent map[uint64]time.Time
@@ -168,7 +171,7 @@ func (q *Quorum) receive(m *raftpb.Message, clock *raftClock) error {
 	}
 	q.heardLeader = m.GetType() == raftpb.MsgHeartbeat || m.GetType() == raftpb.MsgApp
 	q.step(m)
-	return nil
+	return q.otherHistory
 }
 
 // onClock handles the expiry of the clock's timer.
@@ -363,12 +366,14 @@ func (q *Quorum) stepTranslated(m *raftpb.Message) {
 			"hint", "allow only the nodes of this cluster to reach the controller listener")
 		return
 	}
-	switch {
-	case m.GetTo() != q.id:
+	if m.GetTo() != q.id {
 		// The raft message is addressed to the directory ID that this node had before its disk was replaced.
 		q.reportMisaddressed(from)
 		return
-	case q.mustAbstain(m):
+	}
+	q.otherHistory = cmp.Or(q.otherHistory, q.checkHistory(m))
+	switch {
+	case q.otherHistory != nil, q.mustAbstain(m):
 		return
 	case m.GetType() == raftpb.MsgHeartbeat && m.GetCommit() > q.log.end.index() &&
 		m.GetTerm() >= q.node.BasicStatus().HardState.GetTerm():

@@ -362,6 +362,9 @@ func (s *simulation) deliverTo(m simMessage) {
 		s.t.Fatal(err)
 	}
 	n.q.step(message)
+	if err := n.q.otherHistory; err != nil {
+		s.t.Fatalf("node %d: %v", n.id, err)
+	}
 	s.runPendingWork(n)
 }
 
