@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -328,6 +329,38 @@ func TestSchedulingNeedsPermissionForTheTarget(t *testing.T) {
 		f.allowWrite("User:alice", "*", "jobs")
 		must.OK(t, errors.Join(f.try(alice, "later - a deliver-after=0"), f.try(service, "later - b deliver-after=0")))
 		f.wantAfter(time.Second, "a b")
+	})
+}
+
+func TestSettingThatCopiesRecordsNeedsPermissionForBothEnds(t *testing.T) {
+	withDelayTopic(t, func(t *testing.T, f *delayFixture) {
+		alice := kadm.NewClient(f.client(loginAs("alice")))
+		allow := func(topic string, ops ...kadm.ACLOperation) {
+			must.Get(kadm.NewClient(f.root).CreateACLs(t.Context(), kadm.NewACLs().Allow("User:alice").AllowHosts().
+				Topics(topic).ResourcePatternType(kadm.ACLPatternLiteral).Operations(ops...)))(t)
+			synctest.Wait()
+		}
+		// want tries a setting on an existing topic and on a new one.
+		want := func(name, value, message string) {
+			t.Helper()
+			altered := must.Get(alice.ValidateAlterTopicConfigs(t.Context(),
+				[]kadm.AlterConfig{{Name: name, Value: &value}}, "later"))(t)[0]
+			created := must.Get(alice.ValidateCreateTopics(t.Context(), 1, 1, map[string]*string{name: &value}, "new"))(t)
+			for _, got := range []string{altered.ErrMessage, created["new"].ErrMessage} {
+				if strings.Contains(got, " needs ") != (message != "") || !strings.Contains(got, message) {
+					t.Errorf("%s=%s: got %q, want %q", name, value, got, message)
+				}
+			}
+		}
+		allow("later", kadm.OpAlterConfigs)
+		allow("new", kadm.OpCreate)
+		want("iceberg.enable", " True", "needs READ on the topic")
+		want("iceberg.enable", "false", "")
+		want("moldau.delay.target", "own", "needs READ on the topic")
+		allow("*", kadm.OpRead)
+		want("moldau.delay.target", "own", "needs WRITE on the target")
+		allow("own", kadm.OpWrite)
+		want("moldau.delay.target", "own", "")
 	})
 }
 

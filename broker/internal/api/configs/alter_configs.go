@@ -149,6 +149,8 @@ func (h *Handlers) preprocess(ctx context.Context, rc *request.Context, alterati
 		}
 		if err == nil && a.resource.Type == metadata.ResourceGroup {
 			err = a.authorizeDeadLetters(rc, image)
+		} else if err == nil && a.resource.Type == metadata.ResourceTopic {
+			err = a.authorizeTopicSettings(rc, image)
 		}
 		if err != nil {
 			a.finish(err)
@@ -186,6 +188,19 @@ func authorizeAlteration(rc *request.Context, resource metadata.ConfigResource) 
 		return rc.Authorize(kmsg.ACLOperationClusterAction, request.Cluster)
 	}
 	return rc.Authorize(kmsg.ACLOperationAlterConfigs, aclResourceOf(resource))
+}
+
+// authorizeTopicSettings skips unchanged values, because the legacy API repeats all settings.
+func (a *alteration) authorizeTopicSettings(rc *request.Context, image *metadata.Image) error {
+	for _, op := range a.ops {
+		isSet := op.Op != kmsg.IncrementalAlterConfigOpDelete && op.Value != nil
+		if isSet && *op.Value != image.Config(a.resource)[op.Name] {
+			if err := rc.AuthorizeTopicSetting(a.resource.Name, op.Name, op.Value); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // authorizeDeadLetters checks that a client that changes a group's dead-letter settings may write to the topic.

@@ -25,8 +25,18 @@ func (h *Handlers) CreateTopics(
 	everything := rc.Allows(kmsg.ACLOperationCreate, request.Cluster)
 	allowed := *req
 	var denied []kmsg.CreateTopicsRequestTopic
+	deniedSettings := map[string]error{}
 	allowed.Topics, denied = request.Split(req.Topics, func(t *kmsg.CreateTopicsRequestTopic) bool {
-		return everything || rc.Authorize(kmsg.ACLOperationCreate, request.Topic(t.Topic)) == nil
+		if !everything && rc.Authorize(kmsg.ACLOperationCreate, request.Topic(t.Topic)) != nil {
+			return false
+		}
+		for _, c := range t.Configs {
+			if err := rc.AuthorizeTopicSetting(t.Topic, c.Name, c.Value); err != nil {
+				deniedSettings[t.Topic] = err
+				return false
+			}
+		}
+		return true
 	})
 	resp := h.Forward(ctx, rc, &allowed).(*kmsg.CreateTopicsResponse)
 	for i := range resp.Topics {
@@ -41,6 +51,8 @@ func (h *Handlers) CreateTopics(
 	for name, err := range deniedErrors(denied, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic }) {
 		if name == kafka.ClusterMetadataTopic {
 			err = kerr.InvalidRequest
+		} else if deniedSettings[name] != nil {
+			err = deniedSettings[name]
 		}
 		resp.Topics = append(resp.Topics, kmsg.CreateTopicsResponseTopic{
 			Topic: name, ErrorCode: protocol.Code(err), ErrorMessage: protocol.Message(err),
