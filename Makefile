@@ -50,7 +50,7 @@ tagged     = $(2) -run '^($(shell grep -l '^//go:build $(1)' $(2:%=%/*_test.go) 
   dist dist-test vulncheck lint-workflows clean kubernetes helm-test upgrade-test store-test lake-test sql-conformance \
   ci-downloads database-test connect-test connect-java-test streams-test sql-test platform platform-long \
   platform-soak analysts-test arm64-test kafka-tests kafka-tests-quick kafka-tests-diskless run check budgets help-all \
-  race-compile
+  race-compile recovery recovery-long
 
 # $(call list,MARK) prints the targets whose comments start with MARK.
 list = grep -hE '^[a-z0-9-]+:.*$(1) ' $(MAKEFILE_LIST) | awk -F ':.*$(1) ' '{printf "  %-20s %s\n", $$1, $$2}'
@@ -479,13 +479,19 @@ sql-faults: build ## kill, pause and add nodes under 50 SQL queries, with each f
 	$(E2E) -v -timeout 1h ./test/faults/sql $(BINARY) -rounds $(or $(ROUNDS),2)
 
 # PLATFORM holds further flags of the test. The two seeds of the short run together have every kind of fault.
-PLATFORM_TEST = $(E2E) -v -timeout 0 -parallel 2 -skip SteadyLoad ./test/faults/platform $(BINARY)
+PLATFORM_TEST = $(E2E) -v -timeout 0 -parallel 2 ./test/faults/platform $(BINARY)
 
 platform: build $(CONNECT_SERVERS)/postgresql/complete ## check a pipeline of all features under every kind of fault (needs micromamba)
-	$(PLATFORM_TEST) -seeds $(or $(SEEDS),1-2) -all-faults $(PLATFORM)
+	$(PLATFORM_TEST) -skip 'SteadyLoad|Recovery' -seeds $(or $(SEEDS),1-2) -all-faults $(PLATFORM)
 
 platform-long: build $(CONNECT_SERVERS)/postgresql/complete ## run the platform test with many SEEDS, such as 1-100 (needs micromamba and minio)
-	$(PLATFORM_TEST) -seeds $(or $(SEEDS),1-50) -s3 $(PLATFORM)
+	$(PLATFORM_TEST) -run Outputs -seeds $(or $(SEEDS),1-50) -s3 $(PLATFORM)
+
+recovery: build ## check one cycle of failover and failback between two clusters, under load and faults
+	$(PLATFORM_TEST) -run Recovery -seeds $(or $(SEEDS),1) -cycles 1 $(PLATFORM)
+
+recovery-long: build ## check three such cycles for each of many SEEDS, such as 1-50 (needs minio)
+	$(PLATFORM_TEST) -run Recovery -seeds $(or $(SEEDS),1-50) -s3 $(PLATFORM)
 
 platform-soak: build $(CONNECT_SERVERS)/postgresql/complete ## check that pipeline for leaks for DURATION; writes docs/internals/reliability/platform-soak.md (Linux)
 	$(E2E) -v -timeout 0 -run SteadyLoad ./test/faults/platform $(BINARY) -duration $(or $(DURATION),2h) \

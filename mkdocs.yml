@@ -252,6 +252,7 @@ nav:
           - internals/reliability/crash.md
           - internals/reliability/cluster.md
           - internals/reliability/platform.md
+          - internals/reliability/recovery.md
           - internals/reliability/hostile.md
           - internals/reliability/soak.md
           - internals/reliability/platform-soak.md

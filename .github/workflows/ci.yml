@@ -21,7 +21,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [test, race, static, simulation, binary, databases, interop, kafka]
+        part: [test, race, static, simulation, binary, databases, recovery, interop, kafka]
     container:
       image: golang:1.26-bookworm
       options: --privileged --init

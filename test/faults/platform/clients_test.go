@@ -59,17 +59,23 @@ func (c *cluster) command(format string, args ...any) (output []byte) {
 // tryCommand runs a command of the CLI once, as the administrator.
 func (c *cluster) tryCommand(ctx context.Context, line, input string) ([]byte, error) {
 	var stderr strings.Builder
-	cmd := exec.CommandContext(ctx, binary, strings.Fields(line)...)
+	cmd := c.newCommand(ctx, line)
 	cmd.Stdin, cmd.Stderr = strings.NewReader(input), &stderr
-	cmd.Env = []string{
-		"MOLDAU_BROKERS=" + strings.Join(c.addresses(adminListener), ","),
-		"MOLDAU_CONFIG=" + c.p.certFile("admin.properties"),
-	}
 	output, err := cmd.Output()
 	if err != nil {
 		return output, fmt.Errorf("%w\n%s%s", err, output, &stderr)
 	}
 	return output, nil
+}
+
+// newCommand returns a command of the CLI that connects as the administrator.
+func (c *cluster) newCommand(ctx context.Context, line string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, binary, strings.Fields(line)...)
+	cmd.Env = []string{
+		"MOLDAU_BROKERS=" + strings.Join(c.addresses(adminListener), ","),
+		"MOLDAU_CONFIG=" + c.p.certFile("admin.properties"),
+	}
+	return cmd
 }
 
 // connectFlags returns the flags with which a command of the CLI reaches the Connect worker.
@@ -87,9 +93,12 @@ func (c *cluster) serviceFlags() string {
 func (c *cluster) createTopic(name string) { c.command("topics create --if-not-exists %s", name) }
 
 // connect returns a client with the administrator's certificate.
-func (c *cluster) connect(options ...kgo.Opt) *kgo.Client {
-	config, admin := trust(c.p.t, c.p.certFile("ca.pem")), c.p.certFile("admin.pem")
-	config.Certificates = []tls.Certificate{must.Get(tls.LoadX509KeyPair(admin, admin))(c.p.t)}
+func (c *cluster) connect(options ...kgo.Opt) *kgo.Client { return c.connectAs("admin", options...) }
+
+// connectAs returns a client with the certificate of a user.
+func (c *cluster) connectAs(user string, options ...kgo.Opt) *kgo.Client {
+	config, file := trust(c.p.t, c.p.certFile("ca.pem")), c.p.certFile(user+".pem")
+	config.Certificates = []tls.Certificate{must.Get(tls.LoadX509KeyPair(file, file))(c.p.t)}
 	return must.Get(kgo.NewClient(append(options, kgo.SeedBrokers(c.addresses(adminListener)...),
 		kgo.DialTLSConfig(config), client.WatchBrokers(), kgo.MetadataMinAge(250*time.Millisecond))...))(c.p.t)
 }

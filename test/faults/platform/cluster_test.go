@@ -15,6 +15,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testport"
+	"moldau.dev/moldau/test/harness/dataserver"
 )
 
 const listenerProtocols = "CLIENTS:SASL_SSL,CONTROLLER:SSL,BROKERS:SSL"
@@ -97,11 +98,29 @@ type node struct {
 	id                                 int
 	clients, controller, brokers, http string
 	dir                                string
+	// clientsProxy and controllerProxy are nil, or have the addresses that the node advertises for these listeners.
+	clientsProxy, controllerProxy *dataserver.Proxy
 }
 
 // listeners returns the value of that setting.
 func (n *node) listeners() string {
 	return fmt.Sprintf("CLIENTS://%s,CONTROLLER://%s,BROKERS://%s", n.clients, n.controller, n.brokers)
+}
+
+// advertised returns the node with the addresses that it advertises.
+func (n *node) advertised() *node {
+	if n.clientsProxy == nil {
+		return n
+	}
+	return &node{clients: n.clientsProxy.Addr, controller: n.controllerProxy.Addr, brokers: n.brokers}
+}
+
+// advertisedSetting is empty for a node without proxies, so that the node can add listeners at run time.
+func (n *node) advertisedSetting() string {
+	if n.clientsProxy == nil {
+		return ""
+	}
+	return "advertised.listeners=" + n.advertised().listeners()
 }
 
 // newCluster configures a cluster, but does not start it.
@@ -146,7 +165,7 @@ func (c *cluster) launch(command ...string) {
 func (c *cluster) launchNode(n *node, command ...string) {
 	var controllers []string
 	for _, voter := range c.nodes {
-		controllers = append(controllers, voter.controller)
+		controllers = append(controllers, voter.advertised().controller)
 	}
 	name := fmt.Sprint(c.name, "-", n.id)
 	file := filepath.Join(n.dir, "server.properties")
@@ -154,6 +173,7 @@ func (c *cluster) launchNode(n *node, command ...string) {
 		securedSettings, featureSettings, testSettings, disklessSettings,
 		fmt.Sprint("node.id=", n.id),
 		"listeners=" + n.listeners(),
+		n.advertisedSetting(),
 		"controller.quorum.bootstrap.servers=" + strings.Join(controllers, ","),
 		"moldau.http.listener=" + n.http,
 		"log.dirs=" + filepath.Join(n.dir, "data"),
@@ -203,6 +223,6 @@ func (c *cluster) addresses(listener func(*node) string) (addresses []string) {
 	return append(addresses, listener(c.spare))
 }
 
-func clientListener(n *node) string { return n.clients }
+func clientListener(n *node) string { return n.advertised().clients }
 func adminListener(n *node) string  { return n.brokers }
 func httpListener(n *node) string   { return n.http }

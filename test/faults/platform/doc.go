@@ -8,5 +8,8 @@
 // A part sets up one feature, and registers its outputs and statuses. A fault disturbs the running platform. Each has
 // its own file, and one line in allParts or allFaults. See docs/internals/reliability/platform.md.
 //
+// The files recovery*_test.go use the same clusters for a test of failovers and failbacks, which needs no database. See
+// docs/internals/reliability/recovery.md.
+//
 // The files soak*_test.go run the same pipeline for hours without faults, and check that no resource leaks.
 package platform

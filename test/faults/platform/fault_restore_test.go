@@ -102,7 +102,7 @@ func (p *platform) restoreCluster(from point) {
 
 // restore starts the nodes from a restore point, and checks that they report it.
 func (c *cluster) restore(from point, flags ...string) {
-	c.launch(append([]string{"restore", c.p.store.clusterURL, "--point", from.ID}, flags...)...)
+	c.launch(append([]string{"restore", c.p.store.urlOf("production"), "--point", from.ID}, flags...)...)
 	c.awaitReady()
 	report := fmt.Sprintf(`msg="The restore is complete" point=%s`, strings.TrimPrefix(from.ID, latestPoint))
 	c.p.await("the report of the restore", func(context.Context) error {

@@ -39,22 +39,27 @@ func (p *platform) startRecoveryCluster() *cluster {
 	p.logf("starting the recovery cluster")
 	c := p.newCluster("recovery", 1)
 	c.launch("start")
-	p.cluster.addUser(recoveryUser, "read,describe-configs --topic *", "describe --cluster",
-		"describe,describe-configs --group *", "describe --transactional-id *")
-	file := p.certFile("recovery.properties")
-	must.OK(p.t, os.WriteFile(file, fmt.Appendf(nil, `security.protocol=SASL_SSL
-ssl.truststore.type=PEM
-ssl.truststore.location=%s
-sasl.mechanism=SCRAM-SHA-512
-sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=%q password=%q;
-`, p.certFile("ca.pem"), recoveryUser, passwordOf(recoveryUser)), 0o600))
+	from := p.cluster.allowMirrors()
 	c.awaitReady()
 	c.addOperator()
 	c.addUser(analystUser) // The mirror copies the permissions of these two users.
 	c.addUser(applicationID)
-	c.command("mirrors create production --acls --from %s --source-config %s",
-		strings.Join(p.cluster.addresses(clientListener), ","), file)
+	c.command("mirrors create production %s", from)
 	return c
+}
+
+// allowMirrors creates the user for mirrors of the cluster. It returns the flags that copy the cluster with its ACLs.
+func (c *cluster) allowMirrors() (flags string) {
+	c.addUser(recoveryUser, "read,describe-configs --topic *", "describe --cluster",
+		"describe,describe-configs --group *", "describe --transactional-id *")
+	file := c.p.certFile("recovery.properties")
+	must.OK(c.p.t, os.WriteFile(file, fmt.Appendf(nil, `security.protocol=SASL_SSL
+ssl.truststore.type=PEM
+ssl.truststore.location=%s
+sasl.mechanism=SCRAM-SHA-512
+sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=%q password=%q;
+`, c.p.certFile("ca.pem"), recoveryUser, passwordOf(recoveryUser)), 0o600))
+	return fmt.Sprintf("--acls --from %s --source-config %s", strings.Join(c.addresses(clientListener), ","), file)
 }
 
 // failOver kills the production cluster when the mirror is complete. A failover under load has no exact result.

@@ -161,12 +161,8 @@ func pick[T any](p *platform, choices ...T) T { return choices[p.random.IntN(len
 
 // setUp starts the servers, the parts and the load.
 func (p *platform) setUp(parts []part) {
-	if *usesS3 {
-		p.store = startS3Store(p.t)
-	} else {
-		p.store = newDirectoryStore(p.t)
-	}
-	p.cluster = p.newCluster("production", 3, "moldau.store.url="+p.store.clusterURL)
+	p.store = startStore(p.t)
+	p.cluster = p.newCluster("production", 3, "moldau.store.url="+p.store.urlOf("production"))
 	p.cluster.launch("start")
 	p.source = startSource(p.t, newRandom(p.seed, -1))
 	p.cluster.awaitReady()
@@ -256,7 +252,9 @@ func (p *platform) await(what string, try func(context.Context) error) {
 	p.t.Helper()
 	if err := p.poll(try); err != nil {
 		p.t.Errorf("timed out waiting for %s: %v", what, err)
-		p.source.stopLoad()
+		if p.source != nil {
+			p.source.stopLoad()
+		}
 		if _, err := p.failing(p.statuses); err != nil {
 			p.t.Errorf("These statuses were wrong at that time:\n%v", err)
 		}

@@ -23,8 +23,10 @@ import (
 // store is the bucket for the cluster's store and for the S3 sink.
 type store struct {
 	bucket
-	// clusterURL is the store URL of the production cluster, and endpoint is the store.url of the S3 sink.
-	clusterURL, endpoint string
+	// urlOf returns the store URL of a cluster.
+	urlOf func(cluster string) string
+	// endpoint is the store.url of the S3 sink.
+	endpoint string
 	// environment and settings give the nodes access.
 	environment, settings []string
 }
@@ -36,6 +38,14 @@ type bucket interface {
 	list(ctx context.Context, directory string) (map[string]string, error)
 	// Interrupt makes all requests of the platform fail until resume is called.
 	Interrupt() (resume func())
+}
+
+// startStore returns the kind of store that the flag -s3 selects.
+func startStore(t *testing.T) *store {
+	if *usesS3 {
+		return startS3Store(t)
+	}
+	return newDirectoryStore(t)
 }
 
 func (s *store) readParquet(ctx context.Context, url string) ([]record, error) {
@@ -60,7 +70,7 @@ func startS3Store(t *testing.T) *store {
 	b := s3Bucket{dataserver.StartProxy(t, address), must.Get(minio.New(address,
 		&minio.Options{Creds: credentials.NewStaticV4(storeserver.User, storeserver.Secret, "")}))(t)}
 	server.Endpoint = "http://" + b.Addr
-	return &store{bucket: b, clusterURL: server.URL("production"), endpoint: server.Endpoint, environment: server.Env}
+	return &store{bucket: b, urlOf: server.URL, endpoint: server.Endpoint, environment: server.Env}
 }
 
 func (b s3Bucket) read(ctx context.Context, url string) ([]byte, error) {
@@ -97,8 +107,8 @@ func newDirectoryStore(t *testing.T) *store {
 	must.OK(t, os.Mkdir(b.target, 0o750))
 	b.pointTo(b.target)
 	return &store{
-		bucket: b, clusterURL: "file://" + b.link + "/production", endpoint: "file://" + root,
-		settings: []string{"moldau.connect.allowed.paths=" + root},
+		bucket: b, urlOf: func(cluster string) string { return "file://" + b.link + "/" + cluster },
+		endpoint: "file://" + root, settings: []string{"moldau.connect.allowed.paths=" + root},
 	}
 }
 
