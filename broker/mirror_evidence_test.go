@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/client"
@@ -55,6 +57,58 @@ func TestFailbackCopiesTheStartThatOnlyTheSourceHas(t *testing.T) {
 	old.awaitOffset("local", 3)
 }
 
+func TestCopyExpiresOnlyWithItsSource(t *testing.T) {
+	t.Parallel()
+	source := startSite(t, 1, "log.retention.check.interval.ms=86400000")
+	standby := startSite(t, 1, "log.retention.check.interval.ms=1")
+	source.CreateTopic("a", 1, "retention.ms=1")
+	source.Produce("a", "0", "1")
+	standby.mirror(source)
+	standby.awaitEnd("a", 2)
+	startOf := func(topic string) int64 {
+		return must.Get(standby.kadm.ListStartOffsets(t.Context(), topic))(t)[topic][0].Offset
+	}
+	// The second expiry in another topic shows that the retention has visited all topics.
+	standby.CreateTopic("local", 1, "retention.ms=1")
+	for expired := int64(1); expired <= 2; expired++ {
+		standby.Produce("local", "x")
+		must.Eventually(t, "a local record expires", func() bool { return startOf("local") == expired })
+	}
+	standby.WantRecords("a", "0", "1")
+	source.deleteBelow(1)
+	standby.await("a", "the start follows the source", func(p mirrortag.Partition) bool { return p.Start == 1 })
+	standby.failover()
+	must.Eventually(t, "the retention applies after a failover", func() bool { return startOf("a") == 2 })
+}
+
+// resumeAfter truncates "a" as a failback does, but lets a function change the result of the comparison. The mirror
+// copies no settings by itself during the test.
+func (s *site) resumeAfter(source *site, change func(*mirrortag.PartitionDifference)) {
+	spec := source.spec()
+	spec.SyncIntervalMs = time.Minute.Milliseconds()
+	must.OK(s.t, s.admin.PutMirror(s.t.Context(), mirrortag.PutArgs{Spec: *spec, Create: true}))
+	s.freeze("a")
+	var differences []mirrortag.Difference
+	must.Eventually(s.t, "the frozen topic is compared", func() (err error) {
+		request := mirrortag.Compare.NewRequest(mirrortag.CompareArgs{Selection: east})
+		differences, err = mirrortag.Compare.ResultOf(must.Get(s.Client().Request(s.t.Context(), request))(s.t))
+		return err
+	})
+	change(&differences[0].Partitions[0])
+	call(s, mirrortag.Resume, mirrortag.ResumeArgs{Mirror: east.Mirror, Topics: differences})
+}
+
+func TestSettingsOfTheSourceApplyBeforeTheFirstCopy(t *testing.T) {
+	old, active := startFailedOverPair(t, "0")
+	old.set("cleanup.policy", "compact")
+	old.resumeAfter(active, func(*mirrortag.PartitionDifference) {})
+	for _, c := range must.Get(old.kadm.DescribeTopicConfigs(t.Context(), "a"))(t)[0].Configs {
+		if c.Key == "cleanup.policy" && c.MaybeValue() != "delete" {
+			t.Errorf("cleanup.policy is %s, want the source's value", c.MaybeValue())
+		}
+	}
+}
+
 func TestResyncSavesTheStartThatOnlyTheStandbyHas(t *testing.T) {
 	old, active := startFailedOverPair(t, "0", "1", "2")
 	active.deleteBelow(2)
@@ -86,14 +140,9 @@ func TestExpiredStartIsNoDifference(t *testing.T) {
 }
 
 func TestPromotionRefusesACopyThatLacksItsStart(t *testing.T) {
-	t.Parallel()
-	source := startSite(t, 1, "log.retention.check.interval.ms=86400000")
-	standby := startSite(t, 1, "log.retention.check.interval.ms=10")
-	source.CreateTopic("a", 1, "retention.ms=1")
-	source.Produce("a", "old")
-	standby.mirror(source)
-	standby.await("a", "only the copy expires", func(p mirrortag.Partition) bool { return p.Start == 1 })
-	source.set("retention.ms", "-1")
+	standby, source := startFailedOverPair(t, "old")
+	standby.deleteBelow(1)
+	standby.resumeAfter(source, func(p *mirrortag.PartitionDifference) { p.ResumeAt = p.End }) // As in release 0.3.
 	_, err := standby.admin.PromoteMirror(t.Context(), admin.StopMirrorRequest{Selection: east})
 	if !strings.Contains(fmt.Sprint(err), "a-0 lacks the source's records before offset 1") {
 		t.Fatalf("got %v, want a blocked promotion", err)
@@ -130,9 +179,43 @@ func TestGroupGoesBackIfItsOutputWasDiscarded(t *testing.T) {
 	old.awaitOffset("g", 1)
 }
 
+func (s *site) setForGroup(group, name, value string) {
+	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
+	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group,
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: name, Value: &value}},
+	}}
+	must.OK(s.t, kerr.ErrorForCode(must.Get(req.RequestWith(s.t.Context(), s.Client()))(s.t).Resources[0].ErrorCode))
+}
+
+func (s *site) settingOfGroup(group, name string) string {
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	req.Resources = []kmsg.DescribeConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group, ConfigNames: []string{name},
+	}}
+	return *must.Get(req.RequestWith(s.t.Context(), s.Client()))(s.t).Resources[0].Configs[0].Value
+}
+
+func TestShareGroupGetsItsSettingsWithItsFirstOffsets(t *testing.T) {
+	source, standby := startPair(t)
+	source.setForGroup("q", "share.isolation.level", "read_committed")
+	spec := source.spec()
+	spec.SyncIntervalMs = 500
+	must.OK(t, standby.admin.PutMirror(t.Context(), mirrortag.PutArgs{Spec: *spec, Create: true}))
+	standby.awaitEnd("a", 0)
+	must.Eventually(t, "the start offset is copied", func() bool {
+		source.kadm.AlterShareGroupOffsets(t.Context(), "q", offsetInA(0))
+		queue := &client.Group{Group: "q", Type: client.ShareGroup}
+		return len(client.FetchProgress(t.Context(), standby.Client(), queue)["q"].Offsets) > 0
+	})
+	if got := standby.settingOfGroup("q", "share.isolation.level"); got != "read_committed" {
+		t.Errorf("the group has offsets, but the isolation level %s", got)
+	}
+}
+
 func TestShareGroupOfTheStandbyIsNotMovedBack(t *testing.T) {
 	source, standby := startPair(t)
-	source.Produce("a", "0", "1", "2")
+	source.Produce("a", "0", "1", "2", "3")
 	startOf := func(s *site) int64 {
 		queue := &client.Group{Group: "q", Type: client.ShareGroup}
 		return client.FetchProgress(t.Context(), s.Client(), queue)["q"].Offsets["a"][0].At
@@ -146,11 +229,24 @@ func TestShareGroupOfTheStandbyIsNotMovedBack(t *testing.T) {
 	move(source, 2)
 	standby.mirror(source)
 	must.Eventually(t, "the start offset is copied", func() bool { return startOf(standby) == 2 })
-	move(standby, 3)
+	move(standby, 4)
 	standby.awaitProblem("has also consumed in this cluster")
-	if got := startOf(standby); got != 3 {
-		t.Errorf("the share group starts at %d, want 3", got)
+	move(source, 3) // Retention would move an old copy in the same way.
+	movedAtMs := time.Now().UnixMilli()
+	must.Eventually(t, "the next sync", func() bool { return standby.status().Sync.SyncedAtMs > movedAtMs })
+	if got := startOf(standby); got != 4 {
+		t.Errorf("the share group starts at %d, want 4", got)
 	}
+	worker := standby.Client(kgo.ShareGroup("q"), kgo.ConsumeTopics("a"))
+	must.Eventually(t, "a group that runs only in the standby is no problem", func() bool {
+		return len(standby.status().Sync.Problems) == 0
+	})
+	standby.setForGroup("q", "share.isolation.level", "read_committed")
+	must.Get(standby.Client().Request(t.Context(), mirrortag.Sync.NewRequest(east)))(t)
+	if got := standby.settingOfGroup("q", "share.isolation.level"); got != "read_committed" {
+		t.Errorf("the source has replaced the group's isolation level with %s", got)
+	}
+	worker.Close()
 	move(source, 1)
 	must.Eventually(t, "a reset in the source is copied", func() bool { return startOf(standby) == 1 })
 }

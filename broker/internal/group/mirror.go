@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -22,6 +23,9 @@ import (
 
 // ErrUsedLocally indicates that ImportMirrored has left out offsets because the group also consumes in this cluster.
 var ErrUsedLocally = errors.New("the group has also consumed in this cluster, and has other offsets here")
+
+// ErrRunsOnlyLocally is an ErrUsedLocally that is no conflict, because the share group does not run in the source.
+var ErrRunsOnlyLocally = fmt.Errorf("%w, where it has members", ErrUsedLocally)
 
 // offsetsPerWrite keeps the records of one write below the maximum size of a batch, even with long metadata.
 const offsetsPerWrite = 200
@@ -82,7 +86,7 @@ type offsetEdit struct {
 func (e *offsetEdit) weighLocalOffset() (keeps, isConflict bool) {
 	isOwn := e.exists && !e.old.IsMirrored
 	isRecent, isAhead := isOwn && e.old.CommitTimestamp >= e.topic.SinceMs, isOwn && e.old.Offset > e.next.Offset
-	if e.isCopy && isAhead && (e.isInUse || isRecent || !e.topic.RewindsGroups) {
+	if e.isCopy && (e.isInUse || isAhead && (isRecent || !e.topic.RewindsGroups)) {
 		return true, false
 	}
 	isConflict = e.isInUse || isRecent && (isAhead || e.isCopy)
@@ -140,6 +144,9 @@ func (o SavedOffset) partition() common.Partition {
 // importShareOffsets sets the start offsets of a share group where they differ. It moves an offset back only if the
 // group is known to run in the source.
 func (s *Service) importShareOffsets(ctx context.Context, saved Saved) error {
+	if len(saved.Offsets) > 0 && saved.Offsets[0].IsPassive && s.hasMembers(ctx, saved.Group) {
+		return ErrRunsOnlyLocally
+	}
 	current, offsets := s.shareSummariesOf(ctx, saved), map[common.Partition]int64{}
 	var conflict error
 	for _, o := range saved.Offsets {
@@ -153,6 +160,14 @@ func (s *Service) importShareOffsets(ctx context.Context, saved Saved) error {
 		}
 	}
 	return cmp.Or(s.alterMirroredShareOffsets(ctx, saved.Group, offsets), conflict)
+}
+
+// hasMembers reports whether a group of this broker is known to have members.
+func (s *Service) hasMembers(ctx context.Context, id string) (has bool) {
+	errs := s.read(ctx, []kafka.TopicPartition{s.runtime.PartitionOf(id)}, func(_ int, shard *Shard) {
+		has = shard.groups[id] != nil && shard.groups[id].size() > 0
+	})
+	return errs[0] == nil && has
 }
 
 // alterMirroredShareOffsets is like AlterShareOffsets, but skips the topics that have become writable.

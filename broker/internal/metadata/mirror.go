@@ -147,8 +147,8 @@ func decodeDocument(parts map[string]string, value any) error {
 
 // replayMirroredTopic decodes the state of a mirrored topic, if the resource stores one. parts holds its new configs.
 func (d *Delta) replayMirroredTopic(resource ConfigResource, parts map[string]string) {
-	name, ok := strings.CutPrefix(resource.Name, string(topicDocuments))
-	if !ok || resource.Type != ResourceBroker {
+	name, ok := resource.MirroredTopic()
+	if !ok {
 		return
 	} else if len(parts) == 0 {
 		d.next.mirrored = treeRemove(d.next.mirrored, name)
@@ -159,6 +159,12 @@ func (d *Delta) replayMirroredTopic(resource ConfigResource, parts map[string]st
 		t.State = mirrortag.Unreadable
 	}
 	d.next.mirrored = treePut(d.next.mirrored, name, t)
+}
+
+// MirroredTopic returns the name of the topic whose mirror state the resource stores, if it does that.
+func (r ConfigResource) MirroredTopic() (name string, ok bool) {
+	name, ok = strings.CutPrefix(r.Name, string(topicDocuments))
+	return name, ok && r.Type == ResourceBroker
 }
 
 func (d documents) names(im *Image) iter.Seq[string] {

@@ -326,7 +326,7 @@ func (s *Service) Freeze(ctx context.Context, selection mirrortag.Selection) (no
 
 // Resume implements mirrortag.Resume.
 func (s *Service) Resume(ctx context.Context, args mirrortag.ResumeArgs) (none struct{}, _ error) {
-	image, _, err := s.lookUp(ctx, args.Mirror)
+	image, definition, err := s.lookUp(ctx, args.Mirror)
 	if err != nil {
 		return none, err
 	}
@@ -346,6 +346,10 @@ func (s *Service) Resume(ctx context.Context, args mirrortag.ResumeArgs) (none s
 		rewindsGroups = rewindsGroups || state.IsUntouched &&
 			slices.ContainsFunc(d.Partitions, func(p mirrortag.PartitionDifference) bool { return p.Common < p.End })
 	}
+	configs, err := s.configsOfSource(ctx, image, &definition.Spec, frozen)
+	if err != nil {
+		return none, unavailable(err)
+	}
 	kept, err := s.prepareGroups(ctx, image, frozen)
 	if err != nil {
 		return none, err
@@ -356,7 +360,7 @@ func (s *Service) Resume(ctx context.Context, args mirrortag.ResumeArgs) (none s
 		t.RewindsGroups = rewindsGroups
 		t.Details = &metadata.MirrorDetails{KeptOffsets: kept[d.Topic]}
 		if d.Recopy == "" {
-			t.State, t.SourceID = mirrortag.Truncating, d.SourceID
+			t.State, t.SourceID, t.Configs = mirrortag.Truncating, d.SourceID, configs[d.Topic]
 			for _, p := range d.Partitions {
 				t.Details.TruncateTo = append(t.Details.TruncateTo, kafka.Offset(max(p.ResumeAt, 0)))
 				t.Details.OffsetLimits = append(t.Details.OffsetLimits, kafka.Offset(max(p.OffsetLimit(), 0)))
@@ -365,4 +369,32 @@ func (s *Service) Resume(ctx context.Context, args mirrortag.ResumeArgs) (none s
 		change.Topics = append(change.Topics, t)
 	}
 	return none, s.commitAll(ctx, change)
+}
+
+// configsOfSource returns the settings with which the topics follow the source. They must apply before the first record
+// is copied, because the old settings could compact records that the source keeps.
+func (s *Service) configsOfSource(
+	ctx context.Context, image *metadata.Image, spec *mirrortag.Spec, topics []mirrortag.Difference,
+) (map[string]map[string]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
+	defer cancel()
+	src, err := s.openSource(spec)
+	if err != nil {
+		return nil, err
+	}
+	defer src.close()
+	var names []string
+	for _, d := range topics {
+		names = append(names, d.Topic)
+	}
+	configs, defaults := map[string]map[string]string{}, s.topicDefaults(image)
+	described, failures := src.readTopicConfigs(ctx, names)
+	for _, name := range names {
+		if err := failures[name]; err != nil {
+			return nil, fmt.Errorf("cannot read the source's settings of %s: %w", name, err)
+		}
+		// The next full round reports the settings that are invalid here.
+		configs[name] = s.translateConfigs(described[name], defaults, false, new([]problem))
+	}
+	return configs, nil
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -47,23 +46,18 @@ func parseRetention(configs []kmsg.DescribeConfigsResponseResourceConfig, now ti
 // compareStarts sets lacksStart. It returns the retention of each topic in which the starts of the logs differ.
 func (s *source) compareStarts(ctx context.Context, probes []*probe) map[string]retention {
 	probes = selectProbes(probes, func(p *probe) bool { return p.start != p.sourceStart })
-	retentions, failures := map[string]retention{}, map[string]error{}
+	retentions := map[string]retention{}
 	for _, p := range probes {
 		retentions[p.tp.Topic] = retention{}
 	}
-	for topics := range slices.Chunk(sorts.SortedKeys(retentions), topicsPerDescribe) {
-		described, requestErr := s.readConfigs(ctx, kmsg.ConfigResourceTypeTopic, topics)
-		for _, name := range topics {
-			resource, ok := described[name]
-			if err := sourceError(resource.ErrorCode); !ok || err != nil {
-				err = cmp.Or(err, requestErr, errOmitted)
-				failures[name] = fmt.Errorf("cannot read the source's retention: %w", err)
-			}
-			retentions[name] = parseRetention(resource.Configs, time.Now())
-		}
+	described, failures := s.readTopicConfigs(ctx, sorts.SortedKeys(retentions))
+	for name, resource := range described {
+		retentions[name] = parseRetention(resource.Configs, time.Now())
 	}
 	for _, p := range probes {
-		p.err = failures[p.tp.Topic]
+		if err := failures[p.tp.Topic]; err != nil {
+			p.err = fmt.Errorf("cannot read the source's retention: %w", err)
+		}
 	}
 	probes = selectProbes(probes, func(p *probe) bool {
 		r := retentions[p.tp.Topic]

@@ -147,8 +147,15 @@ func (r *round) copyGroups(ctx context.Context) (copied int, isCurrent bool) {
 		}
 	}
 	maps.Copy(failed, r.service.importGroups(ctx, ImportArgs{Groups: changed}))
+	for name, h := range r.shareGroups {
+		h.isLocal = !h.isActive && failed[name] != nil
+	}
 	for _, name := range sorts.SortedKeys(failed) {
 		err := failed[name]
+		delete(r.imported, name)
+		if errors.Is(err, group.ErrRunsOnlyLocally) {
+			continue
+		}
 		p := problem{mirrortag.Problem{
 			Group: name, Message: fmt.Sprintf("offsets of the group %s are not copied: %s", name, messageOf(err)),
 			Hint: hintIfDenied(err, "DESCRIBE on the group"),
@@ -158,7 +165,6 @@ func (r *round) copyGroups(ctx context.Context) (copied int, isCurrent bool) {
 				"'moldau mirrors alter'; otherwise stop its consumers in this cluster and delete it here"
 		}
 		r.problems, isCurrent = append(r.problems, p), isCurrent && p.effect != delays
-		delete(r.imported, name)
 	}
 	return copied, isCurrent
 }
@@ -205,11 +211,14 @@ type ImportArgs struct {
 // ImportFailure tells why offsets of a group were not stored.
 type ImportFailure struct {
 	metadata.MirrorError
-	IsUsedLocally bool `json:"usedLocally,omitempty"`
+	IsUsedLocally   bool `json:"usedLocally,omitempty"`
+	RunsOnlyLocally bool `json:"onlyLocally,omitempty"`
 }
 
 func (f ImportFailure) err() error {
-	if f.IsUsedLocally {
+	if f.RunsOnlyLocally {
+		return group.ErrRunsOnlyLocally
+	} else if f.IsUsedLocally {
 		return group.ErrUsedLocally
 	}
 	return kafka.ResponseError(f.Code, f.Message)
@@ -297,12 +306,12 @@ func (s *Service) ImportOffsets(ctx context.Context, args ImportArgs) (map[strin
 	failed := map[string]ImportFailure{}
 	for i, err := range errs {
 		if err != nil {
-			isUsed := errors.Is(err, group.ErrUsedLocally)
+			isUsed, isLocal := errors.Is(err, group.ErrUsedLocally), errors.Is(err, group.ErrRunsOnlyLocally)
 			if effectOf(err) == delays {
 				err = unavailable(err)
 			}
 			failure := metadata.MirrorError{Code: protocol.Code(err), Message: protocol.Message(err)}
-			failed[args.Groups[i].Group] = ImportFailure{failure, isUsed}
+			failed[args.Groups[i].Group] = ImportFailure{failure, isUsed, isLocal}
 		}
 	}
 	return failed, nil

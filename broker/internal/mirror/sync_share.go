@@ -63,9 +63,14 @@ func (s *source) advanceShareGroups(
 // shareHistory is the evidence that a share group runs in the source. Without it, its start offsets may be an old copy
 // of the local ones, which must not move the local group back.
 type shareHistory struct {
-	offsets []kadm.Offset
-	// isActive is true if the group has had members, or has changed its offsets.
+	starts map[kafka.TopicPartition]int64
+	// isActive is true if the group has had members, or was reset to an earlier offset. A start offset that moves
+	// forward shows nothing, because retention moves that of an old copy too.
 	isActive bool
+	// isLocal is true if the group may run only in this cluster, because it is not active and has refused the offsets.
+	isLocal bool
+	// hasSettings is true if the group's settings have been read once.
+	hasSettings bool
 }
 
 // trackShareGroups adds the round's share groups to their histories.
@@ -75,10 +80,11 @@ func (r *round) trackShareGroups() {
 		if g.Type != client.ShareGroup {
 			continue
 		}
-		h := cmp.Or(r.shareGroups[g.Group.Group], new(shareHistory))
-		if g.err == nil {
-			hasMoved := h.offsets != nil && !slices.Equal(h.offsets, g.offsets)
-			h.offsets, h.isActive = g.offsets, h.isActive || hasMoved || g.State != "Empty"
+		h := cmp.Or(r.shareGroups[g.Group.Group], &shareHistory{starts: map[kafka.TopicPartition]int64{}})
+		h.isActive = h.isActive || g.err == nil && g.State != "Empty"
+		for _, o := range g.offsets {
+			tp := kafka.TopicPartition{Topic: o.Topic, Partition: o.Partition}
+			h.isActive, h.starts[tp] = h.isActive || o.At < h.starts[tp], o.At
 		}
 		next[g.Group.Group] = h
 	}
@@ -105,13 +111,14 @@ func (r *round) checkRedelivery(g *sourceGroup) {
 	}
 }
 
-// copyShareConfigs copies the settings of the share groups that consume mirrored topics. Without them, a group would
-// lose its dead-letter queue and its isolation level.
-func (r *round) copyShareConfigs(ctx context.Context) {
+// copyShareConfigs copies the settings of the selected share groups that consume mirrored topics. Without them, a group
+// would lose its dead-letter queue and its isolation level.
+func (r *round) copyShareConfigs(ctx context.Context, selects func(name string, h *shareHistory) bool) {
 	var names []string
 	isMirrored := func(o kadm.Offset) bool { return r.ends[kafka.TopicPartition{Topic: o.Topic}] != nil }
 	for _, g := range r.groups {
-		if r.isFull && g.Type == client.ShareGroup && slices.ContainsFunc(g.offsets, isMirrored) {
+		h := r.shareGroups[g.Group.Group]
+		if h != nil && !h.isLocal && selects(g.Group.Group, h) && slices.ContainsFunc(g.offsets, isMirrored) {
 			names = append(names, g.Group.Group)
 		}
 	}
@@ -129,12 +136,15 @@ func (r *round) copyShareConfigs(ctx context.Context) {
 				wanted[c.Name] = *c.Value
 			}
 		}
-		r.checkDeadLetterTopic(name, wanted["errors.deadletterqueue.topic.name"])
+		if r.isFull {
+			r.checkDeadLetterTopic(name, wanted["errors.deadletterqueue.topic.name"])
+		}
 		err := cmp.Or(requestErr, sourceError(resource.ErrorCode))
 		if err == nil && !maps.Equal(wanted, local) {
 			err = r.service.commitAll(ctx, metadata.MirrorChange{Mirror: r.name, Group: name, GroupConfigs: wanted})
 		}
-		if err != nil {
+		r.shareGroups[name].hasSettings = err == nil
+		if err != nil && r.isFull {
 			r.fullProblems = append(r.fullProblems, problem{mirrortag.Problem{
 				Group: name, Hint: hintIfDenied(err, "DESCRIBE_CONFIGS on the group"),
 				Message: fmt.Sprintf("the settings of the share group %s are not copied: %s", name, messageOf(err)),

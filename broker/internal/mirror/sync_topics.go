@@ -292,30 +292,45 @@ const topicsPerDescribe = 500
 func (r *round) withConfigs(
 	ctx context.Context, image *metadata.Image, topics []string, problems *[]problem,
 ) (changes []metadata.MirroredTopicChange) {
-	for chunk := range slices.Chunk(topics, topicsPerDescribe) {
-		described, requestErr := r.source.readConfigs(ctx, kmsg.ConfigResourceTypeTopic, chunk)
-		defaults := r.service.topicDefaults(image)
-		for _, name := range chunk {
-			resource, ok := described[name]
-			if err := sourceError(resource.ErrorCode); !ok || err != nil {
-				err = fmt.Errorf("cannot read its settings: %w", cmp.Or(err, requestErr, errOmitted))
-				hint := hintIfDenied(err, "DESCRIBE_CONFIGS on the topic")
-				*problems = append(*problems, topicProblem(name, err, hint))
-				continue
-			}
-			change := r.newChange(image, name)
-			change.Configs = r.translateConfigs(&resource, defaults, change.SeenSinceMs == 0, problems)
-			if image.Topic(name) == nil {
-				maps.Copy(change.Configs, image.MirrorDetails(name).LocalConfigs)
-			}
-			local := maps.Clone(image.TopicConfig(name))
-			maps.DeleteFunc(local, func(key, _ string) bool { return !mirrortag.IsMirroredConfig(key) })
-			if change.SeenSinceMs == 0 || !maps.Equal(local, change.Configs) {
-				changes = append(changes, change)
-			}
+	defaults := r.service.topicDefaults(image)
+	described, failures := r.source.readTopicConfigs(ctx, topics)
+	for _, name := range topics {
+		if err := failures[name]; err != nil {
+			hint := hintIfDenied(err, "DESCRIBE_CONFIGS on the topic")
+			*problems = append(*problems, topicProblem(name, fmt.Errorf("cannot read its settings: %w", err), hint))
+			continue
+		}
+		change := r.newChange(image, name)
+		change.Configs = r.service.translateConfigs(described[name], defaults, change.SeenSinceMs == 0, problems)
+		if image.Topic(name) == nil {
+			maps.Copy(change.Configs, image.MirrorDetails(name).LocalConfigs)
+		}
+		local := maps.Clone(image.TopicConfig(name))
+		maps.DeleteFunc(local, func(key, _ string) bool { return !mirrortag.IsMirroredConfig(key) })
+		if change.SeenSinceMs == 0 || !maps.Equal(local, change.Configs) {
+			changes = append(changes, change)
 		}
 	}
 	return changes
+}
+
+// readTopicConfigs returns either the settings or an error for each topic.
+func (s *source) readTopicConfigs(
+	ctx context.Context, topics []string,
+) (all map[string]*kmsg.DescribeConfigsResponseResource, failures map[string]error) {
+	all, failures = map[string]*kmsg.DescribeConfigsResponseResource{}, map[string]error{}
+	for chunk := range slices.Chunk(topics, topicsPerDescribe) {
+		described, requestErr := s.readConfigs(ctx, kmsg.ConfigResourceTypeTopic, chunk)
+		for _, name := range chunk {
+			resource, ok := described[name]
+			if err := sourceError(resource.ErrorCode); !ok || err != nil {
+				failures[name] = cmp.Or(err, requestErr, errOmitted)
+			} else {
+				all[name] = &resource
+			}
+		}
+	}
+	return all, failures
 }
 
 func hintIfDenied(err error, permission string) string {
@@ -366,10 +381,10 @@ var (
 
 // translateConfigs returns the overrides that make a local topic behave like the source's. It skips the settings of
 // other products, and reports those whose values are invalid here.
-func (r *round) translateConfigs(
+func (s *Service) translateConfigs(
 	source *kmsg.DescribeConfigsResponseResource, defaults map[string]string, isNew bool, problems *[]problem,
 ) map[string]string {
-	overrides, broker := map[string]string{}, r.service.opts.Config.Broker
+	overrides, broker := map[string]string{}, s.opts.Config.Broker
 	for _, c := range source.Configs {
 		isOverride := c.Source == kmsg.ConfigSourceDynamicTopicConfig
 		switch _, isKnown := config.TopicKeys().Lookup(c.Name); {

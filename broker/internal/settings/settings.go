@@ -3,6 +3,7 @@ package settings
 import (
 	"log/slog"
 	"maps"
+	"math"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -12,6 +13,7 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/network"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 )
 
 // Settings is the static configuration of a node, overlaid with the dynamic configurations in the metadata. It is safe
@@ -53,7 +55,9 @@ func (s *Settings) Follow(delta *metadata.Delta, image *metadata.Image) (topics 
 	next := &snapshot{image: image, broker: s.Broker()}
 	self := strconv.Itoa(int(s.static.Broker.NodeID))
 	for _, resource := range delta.Configs() {
-		switch {
+		switch mirrored, isMirrorState := resource.MirroredTopic(); {
+		case isMirrorState:
+			topics = append(topics, mirrored)
 		case resource.Type == metadata.ResourceTopic:
 			topics = append(topics, resource.Name)
 		case resource.Type == metadata.ResourceBroker && (resource.Name == "" || resource.Name == self):
@@ -90,16 +94,24 @@ func (s *Settings) Follow(delta *metadata.Delta, image *metadata.Image) (topics 
 // Broker returns the effective configuration of the node.
 func (s *Settings) Broker() *config.Broker { return s.current.Load().broker }
 
-// Topic returns the effective configuration of a topic. All topics without overrides share one value.
+// Topic returns the effective configuration of a topic. All writable topics without overrides share one value.
 func (s *Settings) Topic(name string) *config.Topic {
 	current := s.current.Load()
 	overrides := current.broker.OverridesOf(name, current.image.TopicConfig(name))
-	if len(overrides) == 0 {
+	state := current.image.MirroredTopic(name).State
+	if len(overrides) == 0 && !state.IsReadOnly() {
 		return current.broker.TopicDefaults
 	}
 	resolved, ok := current.topics.Load(name)
 	if !ok {
-		resolved, _ = current.topics.LoadOrStore(name, current.broker.ResolveTopic(overrides))
+		c := *current.broker.ResolveTopic(overrides)
+		c.IsMirrored = state.IsReadOnly()
+		if state == mirrortag.Frozen || state == mirrortag.Truncating {
+			// The source's cleanup.policy applies before every replica has truncated. Compaction must not let a
+			// discarded record replace an older one.
+			c.MinCompactionLagMs = math.MaxInt64
+		}
+		resolved, _ = current.topics.LoadOrStore(name, &c)
 	}
 	return resolved.(*config.Topic)
 }

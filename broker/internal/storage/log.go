@@ -170,7 +170,7 @@ func (l *Log) UpdateConfig(c *config.Topic) {
 		l.syncIfDue()
 		was := old.config
 		if was.RetentionMs != c.RetentionMs || was.RetentionBytes != c.RetentionBytes || was.Cleanup != c.Cleanup ||
-			was.Tier.Enabled != c.Tier.Enabled || was.Table.Enabled != c.Table.Enabled {
+			was.Tier.Enabled != c.Tier.Enabled || was.Table.Enabled != c.Table.Enabled || was.IsMirrored != c.IsMirrored {
 			l.requestRetention()
 		}
 	}

@@ -155,7 +155,7 @@ func (l *Log) expiredLocked(nowMs int64) (expiredSegments, error) {
 // expiredBelowLocked returns the leading segments that have expired and have no records at or above limit.
 func (l *Log) expiredBelowLocked(limit kafka.Offset, nowMs int64) (expiredSegments, error) {
 	list, c, start := l.segmentList(), l.settings.Load().config, l.LogStartOffset()
-	excess, deletes := int64(-1), c.Cleanup.Delete && !l.future.Load() && !l.IsTiered()
+	excess, deletes := int64(-1), c.Cleanup.Delete && !c.IsMirrored && !l.future.Load() && !l.IsTiered()
 	if deletes && c.RetentionBytes >= 0 {
 		excess = l.Size() - c.RetentionBytes
 	}
@@ -172,8 +172,8 @@ func (l *Log) expiredBelowLocked(limit kafka.Offset, nowMs int64) (expiredSegmen
 		excess -= s.Size()
 		switch {
 		// Differs from Kafka: on a full disk the active segment is also deleted if all its records are below the log
-		// start offset, because the user deleted them to free space.
-		case end <= start && (!last || c.Cleanup.Delete && l.dir.isFull()):
+		// start offset, because the user deleted them to free space. In a mirrored log, no retention would do that.
+		case end <= start && (!last || c.Cleanup.Delete && (c.IsMirrored || l.dir.isFull())):
 			old.belowStart++
 		case excess >= 0:
 			old.bySize++

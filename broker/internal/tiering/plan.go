@@ -212,7 +212,7 @@ func (s *logState) planLogStart() kafka.Offset {
 // retentionEnd returns the end of the records below limit that exceed retention.ms or retention.bytes, or 0 if there
 // are none.
 func (s *logState) retentionEnd(limit kafka.Offset) kafka.Offset {
-	if !s.config.Cleanup.Delete {
+	if !s.config.Cleanup.Delete || s.config.IsMirrored {
 		return 0
 	}
 	maxAgeMs := s.config.RetentionMs

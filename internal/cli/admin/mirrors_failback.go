@@ -86,18 +86,22 @@ func (f *mirrorsFailback) run(ctx context.Context, s *session, sel mirrortag.Sel
 	if err := f.confirmPlan(ctx, s, plan); err != nil {
 		return err
 	}
-	saver, err := newDiscardSaver(vfs.Default, f.dir, sel.Mirror, s.env.Now())
+	saver, err := newDiscardSaver(vfs.Default, f.dir, plan)
 	if err != nil {
 		return err
 	}
 	defer saver.close()
+	// Name the files at once. If the command is killed after it has discarded the records, the next run saves nothing.
+	saver.onCommit = func() {
+		if lines := f.savedLines(plan, saver.durable); s.out.JSON() || s.writeLines(lines...) != nil {
+			s.writeNotes(lines)
+		}
+	}
 	if err := s.admin.Failback(ctx, plan, saver); err != nil {
-		s.writeNotes(f.savedLines(plan, saver.durable)) // The brokers may have discarded these records already.
 		return err
 	}
 	return s.out.Write(failbackResult{plan, saver.durable}, func() error {
-		lines := f.savedLines(plan, saver.durable)
-		return s.writeLines(append(lines, "The mirror "+sel.Mirror+" follows its source now.")...)
+		return s.writeLines("The mirror " + sel.Mirror + " follows its source now.")
 	})
 }
 

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"bytes"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -14,13 +15,55 @@ import (
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/client/recordjson"
 	"moldau.dev/moldau/internal/kafka/extension"
+	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 	"moldau.dev/moldau/internal/kafka/queueheader"
 	"moldau.dev/moldau/internal/schema/serde"
 )
 
+// planFrozenAt returns a plan with a topic for each Unix time in seconds.
+func planFrozenAt(seconds ...int64) *admin.FailbackPlan {
+	plan := &admin.FailbackPlan{Mirror: "west"}
+	for _, s := range seconds {
+		plan.Topics = append(plan.Topics, mirrortag.Difference{SinceMs: 1000 * s})
+	}
+	return plan
+}
+
+func TestRepeatedFailbackSavesEachRecordOnce(t *testing.T) {
+	fsys := memfs.New()
+	for _, run := range []struct {
+		name    string
+		plan    *admin.FailbackPlan
+		records int64
+		// want has the number of records in each file that the run names.
+		want []int64
+	}{
+		{"first run", planFrozenAt(10), 2, []int64{2}},
+		{"same records", planFrozenAt(10), 2, []int64{2}},
+		{"more topics", planFrozenAt(10, 20), 3, []int64{2, 1}},
+		{"later failback", planFrozenAt(30), 3, []int64{3}},
+	} {
+		saver := must.Get(newDiscardSaver(fsys, "/saved", run.plan))(t)
+		for offset := range run.records {
+			must.OK(t, saver.Save(&kgo.Record{Topic: "orders", Offset: offset}, admin.DiscardCommitted))
+		}
+		var got []int64
+		saver.onCommit = func() {
+			for _, f := range saver.durable {
+				got = append(got, f.Records)
+			}
+		}
+		must.OK(t, saver.Commit())
+		saver.close()
+		if !slices.Equal(got, run.want) {
+			t.Errorf("%s: got files with %v records, want %v", run.name, got, run.want)
+		}
+	}
+}
+
 func TestDiscardedRecordsSurviveAPowerFailure(t *testing.T) {
 	fsys := memfs.New()
-	saver := must.Get(newDiscardSaver(fsys, "/saved/east", "west", time.Now()))(t)
+	saver := must.Get(newDiscardSaver(fsys, "/saved/east", planFrozenAt(1)))(t)
 	for kind, topic := range map[string]string{"committed": "orders", "uncommitted": "orders", "internal": "_schemas"} {
 		r := &kgo.Record{Topic: topic, Value: []byte("\xff" + kind), Timestamp: time.Now()}
 		must.OK(t, saver.Save(r, admin.DiscardKind(strings.Replace(kind, "internal", "committed", 1))))
@@ -40,7 +83,7 @@ func TestDiscardedRecordsSurviveAPowerFailure(t *testing.T) {
 }
 
 func TestDelayedDeliveriesAreNotSavedForProducingAgain(t *testing.T) {
-	saver := must.Get(newDiscardSaver(memfs.New(), "/saved", "west", time.Now()))(t)
+	saver := must.Get(newDiscardSaver(memfs.New(), "/saved", planFrozenAt(1)))(t)
 	defer saver.close()
 	for _, r := range []*kgo.Record{
 		{Topic: "jobs", ProducerID: int64(extension.FirstDelayProducerID)},

@@ -195,7 +195,7 @@ func isHalted(p mirrortag.Partition) bool { return p.Halt != "" }
 // and waits until they are mirrored. Producers may have written since PlanFailback, so it updates the plan.
 //
 // Nothing is discarded before saver.Commit has succeeded. After an error, a new plan continues the failback, and may
-// save the same records again.
+// pass the same records again. Failback updates plan.Topics before it passes the first one.
 func (cl *Client) Failback(ctx context.Context, plan *FailbackPlan, saver RecordSaver) (err error) {
 	defer convertError(&err)
 	defer cl.progressDone()

@@ -20,6 +20,10 @@ type Topic struct {
 	FlushMessages int64 // flush.messages; MaxInt64 leaves flushing to the operating system.
 	FlushMs       int64 // flush.ms; MaxInt64 leaves flushing to the operating system.
 
+	// IsMirrored is not a setting. It is true for a mirror's read-only topic, whose log start offset follows the source
+	// instead of RetentionBytes and RetentionMs.
+	IsMirrored bool
+
 	RetentionBytes    int64 // retention.bytes; a negative value means no limit.
 	RetentionMs       int64 // retention.ms; -1 means no limit.
 	FileDeleteDelayMs int64 // file.delete.delay.ms
