@@ -160,7 +160,8 @@ func (b *brokerServer) register(ctx context.Context) error {
 		options.Rack = &c.Rack
 	}
 	if diskless.IsSupported(c.Store) {
-		options.OwnFeatures = append(options.OwnFeatures, metadata.Feature{Name: extension.DisklessFeature, Max: 1})
+		options.OwnFeatures = append(options.OwnFeatures, metadata.Feature{Name: extension.DisklessFeature, Max: 1},
+			metadata.Feature{Name: extension.StoreViewFeature, Max: 1})
 	}
 	b.lifecycle = lifecycle.New(options)
 	s.health.SetBlocker(b.lifecycle.RegistrationError)

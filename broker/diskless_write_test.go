@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -376,6 +377,45 @@ func TestDisklessTopicsWaitForTheSupportOfAllBrokers(t *testing.T) {
 		c.produce("events", 0, 10)
 		if s := c.broker.diskless.Status(); len(c.objects()) > 0 || !strings.Contains(s.Suspended, "broker 2") {
 			t.Errorf("the status is %+v", s)
+		}
+	})
+}
+
+func TestBrokerWithAnotherStoreSuspendsDisklessTopicsAndKeepsItsSegments(t *testing.T) {
+	testZoned(t, "ab", func(t *testing.T, c *zonedCluster) {
+		c.place([]int32{1, 2})
+		other := c.nodes[1]
+		restartWith := func(store *memstore.Store) {
+			other.stop()
+			other.cfg = nodehooks.With(other.cfg, nodehooks.Hooks{FS: other.fs(), OpenStore: store.Opener()})
+			startNodes(other)
+			time.Sleep(10 * time.Second)
+		}
+		// A broker that starts together with the first one creates an owner object in its own store.
+		claimed := memstore.New()
+		owner, _ := c.store.Get("_moldau/owners/1")
+		claimed.Put("_moldau/owners/1", bytes.Replace(owner, []byte(`"claimId":"`), []byte(`"claimId":"2`), 1))
+		must.OK(t, c.alterTopic("events", "local.retention.ms", "1000"))
+		for i, store := range []*memstore.Store{memstore.New(), claimed} {
+			restartWith(store)
+			keys := store.Keys()
+			c.produce("events", 10*i, 10)
+			time.Sleep(10 * time.Second)
+			if s := c.broker.diskless.Status(); s.Uploads > 0 || !strings.Contains(s.Suspended, "broker 2") {
+				t.Errorf("store %d: the status of the first broker is %+v", i, s)
+			}
+			follower := &testNode{nodeServer: other.node, t: t}
+			if got := follower.storeStatus().Error; !strings.Contains(got, "is not the store") || len(keys) != i {
+				t.Errorf("store %d: the second broker has written %v, and reports %q", i, keys, got)
+			}
+			if !c.firstLog("events").HasOffloaded() || follower.firstLog("events").HasOffloaded() {
+				t.Errorf("store %d: only the first broker should remove uploaded segments from its disk", i)
+			}
+		}
+		restartWith(c.store)
+		c.produce("events", 20, 10)
+		if s := c.broker.diskless.Status(); s.Uploads == 0 || s.Suspended != "" {
+			t.Errorf("with the same store, the status is %+v", s)
 		}
 	})
 }

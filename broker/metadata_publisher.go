@@ -100,7 +100,7 @@ func (f *metadataPublisher) applyLocked(
 		b.replicas.UpdateConfigs(changedTopics, current.Topic)
 	}
 	if b.tier != nil {
-		b.tier.Follow(delta)
+		b.tier.Follow(delta, image)
 		b.diskless.Follow(delta, image)
 	}
 	b.tables.Follow(delta, image)

@@ -23,6 +23,7 @@ import (
 	"moldau.dev/moldau/broker/internal/tiering/layout"
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 	"moldau.dev/moldau/internal/objstore/restorepoint"
 )
@@ -77,6 +78,7 @@ func (b *brokerServer) startTiering(context.Context) (err error) {
 			_, err := b.meta.metadata.Await(ctx, hasTier)
 			return err
 		},
+		ReportView:   b.reportStoreView,
 		CleanedEnds:  cleanedEnds,
 		EnableTier:   b.enableTier,
 		Image:        b.meta.metadata.Image,
@@ -100,6 +102,28 @@ func (b *brokerServer) startTiering(context.Context) (err error) {
 	s.tasks.Go("tiered storage", b.tier.Run)
 	s.metrics.Attach(func(m *metrics.Sources) { m.Tier = b.tier })
 	return b.startDiskless(dirs[max(online, 0)])
+}
+
+// reportStoreView implements tiering.Options.ReportView.
+func (b *brokerServer) reportStoreView(ctx context.Context, view metadata.StoreView) error {
+	req := &kmsg.AllocateProducerIDsRequest{
+		BrokerID: int32(b.shared.nodeID()), BrokerEpoch: int64(b.lifecycle.BrokerEpoch()),
+	}
+	extension.PutJSON(&req.UnknownTags, extension.StoreViewTag, view)
+	resp, err := b.meta.controller.AllocateProducerIDs(ctx, req)
+	switch {
+	case err != nil:
+		return err
+	case resp.ErrorCode != 0:
+		return kerr.ErrorForCode(resp.ErrorCode)
+	case resp.UnknownTags.Len() == 0:
+		return errors.ErrUnsupported
+	}
+	_, err = b.meta.metadata.Await(ctx, func(image *metadata.Image) bool {
+		_, isMissing := image.StoreClaim().With(b.shared.nodeID(), view)
+		return !isMissing
+	})
+	return err
 }
 
 // enableTier sets remote.storage.enable=true on a topic, and returns when this broker has applied the change.

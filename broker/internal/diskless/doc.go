@@ -12,7 +12,8 @@
 //
 // # Invariants
 //
-//   - No reference is appended before its object is stored.
+//   - No reference is appended before its object is stored, and all unfenced brokers have confirmed that they use
+//     that store.
 //   - The batches that one connection sends to one partition reach the leader in that order. This includes the ordinary
 //     batches that follow references after a switch.
 //   - A batch is sent to one leader once, and is appended only in the leader epoch in which it was received. Every

@@ -122,7 +122,7 @@ func (s *Service) Run(ctx context.Context) error {
 
 // Follow must be called with every change of the cluster metadata.
 func (s *Service) Follow(delta *metadata.Delta, image *metadata.Image) {
-	if len(delta.Brokers()) == 0 {
+	if len(delta.Brokers()) == 0 && len(delta.Configs()) == 0 {
 		return
 	}
 	var reason string
@@ -131,6 +131,8 @@ func (s *Service) Follow(delta *metadata.Delta, image *metadata.Image) {
 			"moldau.store.url and without rsm.config.encryption.enabled", b.ID)
 	} else if s.opts.Config().Store.ReadOnly {
 		reason = "moldau.store.read.only is set"
+	} else if err := tiering.CheckShared(image); err != nil {
+		reason = err.Error()
 	}
 	s.suspended.Store(&reason)
 	for _, client := range s.peers {

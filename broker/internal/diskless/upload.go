@@ -2,12 +2,14 @@ package diskless
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 	"time"
 
 	"moldau.dev/moldau/broker/internal/diskless/objects"
+	"moldau.dev/moldau/broker/internal/tiering"
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
@@ -218,7 +220,8 @@ func (s *Service) put(ctx context.Context, id record.ObjectID, data []byte) erro
 		return err
 	}
 	s.uploadTimes.Observe(time.Since(began))
-	return tier.ConfirmUpload(ctx)
+	// The batches may have been buffered before the store was claimed. Their retries are then written to disk.
+	return cmp.Or(tier.ConfirmUpload(ctx), tiering.CheckShared(s.opts.Replicas.Image()))
 }
 
 // reportUpload records the result of an upload, and logs when uploads begin to fail or work again.

@@ -19,13 +19,13 @@ var markResource = ConfigResource{Type: ResourceBroker, Name: "-1"}
 const (
 	stopAdmissionMark      = "moldau.stop.admission"
 	restoreMark            = "moldau.restore"
+	storeClaimMark         = "moldau.store.claim"
 	ambiguousProducersMark = "moldau.ambiguous.producer.ids"
 	decommissionMarks      = nodeMarks("moldau.decommission.")
 	awaitShareMarks        = nodeMarks("moldau.balancer.awaits.share.")
 )
 
-// IsMark reports whether the record stores or deletes a decommission, a stop admission, the state of a restore, or the
-// fact that a broker awaits its share of the replicas.
+// IsMark reports whether the record stores or deletes a mark, such as a decommission or the state of a restore.
 func (r *ConfigRecord) IsMark() bool {
 	return ConfigResource{r.ResourceType, r.ResourceName} == markResource
 }

@@ -20,7 +20,8 @@
 //     so a failed upload can be cleaned up.
 //   - A finished segment is deleted only if all in-sync replicas have moved their log start offset past it, if segments
 //     with precedence cover it, or if no replica needs it. A former leader that wakes up can bring about none of these.
-//   - Nothing is written or deleted unless this cluster owns the store (see owner.go).
+//   - Nothing is written or deleted unless this cluster owns the store (see owner.go), and the cluster has claimed no
+//     other one (see claim.go).
 //
 // # Compacted topics
 //

@@ -55,6 +55,9 @@ type Options struct {
 	Config func() *config.Broker
 	// CreateTopic creates __remote_log_metadata unless it exists, and returns when this node's metadata has it.
 	CreateTopic func(context.Context) error
+	// ReportView adds this broker's view to the metadata.StoreClaim, and returns when Image has the result. It returns
+	// errors.ErrUnsupported if the active controller is too old.
+	ReportView func(context.Context, metadata.StoreView) error
 	// EnableTier sets remote.storage.enable=true on a topic, and returns when this node has applied the change.
 	EnableTier func(ctx context.Context, topic string) error
 	// CleanedEnds holds the offsets up to which the untiered logs had been compacted when the broker started.
@@ -103,6 +106,7 @@ type Manager struct {
 	cancel context.CancelFunc
 	tasks  sync.WaitGroup
 	owner  atomic.Pointer[ownership]
+	claim  claimState
 	// busyUploaders is the number of uploads that hold a slot.
 	busyUploaders atomic.Int64
 	// reads is the number of reads that have returned remote records.
@@ -134,6 +138,7 @@ func New(o Options) (*Manager, error) {
 	m.keepers = slots.New(func() int { return 1 })
 	m.followerStarts = slots.New(func() int { return max(m.settings().FollowerStarts, m.settings().Readers) })
 	m.owner.Store(&ownership{err: errUnchecked})
+	m.claim.appeared = make(chan struct{}, 1)
 	var err error
 	m.cache, err = remoteread.New(remoteread.Options{
 		Layout: o.Layout, FS: o.FS, Dir: filepath.Join(o.Dir, cacheDir), Config: m.settings,
@@ -160,7 +165,10 @@ func (m *Manager) settings() *config.StoreSettings { return &m.opts.Config().Sto
 func (m *Manager) Store() objstore.Store { return m.opts.Store }
 
 // Follow must be called with every change of the cluster metadata, after the replicas have applied it.
-func (m *Manager) Follow(delta *metadata.Delta) { m.meta.Follow(delta) }
+func (m *Manager) Follow(delta *metadata.Delta, image *metadata.Image) {
+	m.meta.Follow(delta)
+	m.followClaim(delta, image)
+}
 
 // Wake implements replica.Tier.
 func (m *Manager) Wake() {

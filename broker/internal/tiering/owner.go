@@ -39,6 +39,8 @@ func ownerKey(generation int) string { return fmt.Sprint("_moldau/owners/", gene
 // ownerObject is the content of an owner object.
 type ownerObject struct {
 	owner
+	// ClaimID is a random value that tells this store from others with the same owner (see claim.go).
+	ClaimID string `json:"claimId,omitempty"`
 	UsedNumbers
 }
 
@@ -60,6 +62,7 @@ type ownership struct {
 	// generation is the number of the last owner object that has been read, and current is its content.
 	generation int
 	current    owner
+	claimID    string
 	// used has the highest numbers in any owner object.
 	used UsedNumbers
 	// wasOwner is true if any owner object names this cluster.
@@ -87,7 +90,11 @@ func (m *Manager) CheckWritable() error {
 	if m.settings().ReadOnly {
 		return errReadOnly
 	}
-	return m.owner.Load().err
+	err := m.owner.Load().err
+	if err == nil && !m.claim.isConfirmed.Load() {
+		return errUnchecked
+	}
+	return err
 }
 
 // PrepareUpload is like CheckWritable, for an upload that a client waits for. If the broker has started without finding
@@ -143,8 +150,9 @@ func (m *Manager) ConfirmOwner(ctx context.Context) error {
 }
 
 func (m *Manager) wrongStoreError(generation int) error {
-	return fmt.Errorf("%v is not the store that this cluster has used, because the object %s is missing: check the "+
-		"URL, and that a directory is mounted", m.opts.Store, ownerKey(generation))
+	return fmt.Errorf("%v %w, because the object %s is missing: check the URL, and that a directory is mounted and "+
+		"shared by all brokers; to move a store, copy all its objects",
+		m.opts.Store, errWrongStore, ownerKey(generation))
 }
 
 // checkSameStore returns an error if the last known owner object is gone. The mount point of a directory store then
@@ -212,7 +220,7 @@ type claimRule func(o *ownership) (bool, error)
 func (m *Manager) updateOwner(ctx context.Context, shouldClaim claimRule) error {
 	before := m.owner.Load()
 	o := *before
-	o.failure = m.readOwners(ctx, &o, shouldClaim)
+	o.failure = m.refreshOwner(ctx, &o, shouldClaim)
 	for o.generation >= before.generation && !m.owner.CompareAndSwap(before, &o) {
 		before = m.owner.Load()
 	}
@@ -222,9 +230,8 @@ func (m *Manager) updateOwner(ctx context.Context, shouldClaim claimRule) error 
 	return m.CheckWritable()
 }
 
-// readOwners brings o up to date. It adds this cluster as the next owner if shouldClaim returns true.
-func (m *Manager) readOwners(ctx context.Context, o *ownership, shouldClaim claimRule) error {
-	store := m.opts.Store
+// refreshOwner brings o up to date, and compares the store with the cluster's claim.
+func (m *Manager) refreshOwner(ctx context.Context, o *ownership, shouldClaim claimRule) error {
 	if m.opts.Replicas.Image().Topic(kafka.RemoteLogMetadataTopic) == nil {
 		if err := m.opts.CreateTopic(ctx); err != nil {
 			return err
@@ -235,14 +242,37 @@ func (m *Manager) readOwners(ctx context.Context, o *ownership, shouldClaim clai
 		return fmt.Errorf("the topic %s does not exist yet", kafka.RemoteLogMetadataTopic)
 	}
 	self := owner{ClusterID: m.opts.ClusterID, MetadataTopicID: topic.ID.String()}
-	for !m.settings().ReadOnly {
+	if m.settings().ReadOnly {
+		return nil
+	}
+	switch err := m.readOwners(ctx, o, self, shouldClaim); {
+	case errors.Is(err, errWrongStore):
+		_ = m.confirmClaim(ctx, self, "") // If this report fails, the next check repeats it.
+		return err
+	case err == nil && o.current == self:
+		return m.confirmClaim(ctx, self, o.claimID)
+	default:
+		return err
+	}
+}
+
+// readOwners reads the new owner objects into o. It adds this cluster as the next owner if shouldClaim returns true.
+func (m *Manager) readOwners(ctx context.Context, o *ownership, self owner, shouldClaim claimRule) error {
+	store := m.opts.Store
+	// Read the claim before the store, which then must have the owner object.
+	isClaimed := m.opts.Image().StoreClaim().Owner == self.String()
+	for {
 		key := ownerKey(o.generation + 1)
 		data, err := objstore.ReadAll(ctx, store, key, maxMarkerSize)
 		if errors.Is(err, fs.ErrNotExist) {
+			if isClaimed && o.generation == 0 {
+				return m.wrongStoreError(1)
+			}
 			if claim, err := shouldClaim(o); !claim {
 				return cmp.Or(err, m.checkSameStore(ctx))
 			}
-			data, _ = json.Marshal(ownerObject{self, m.ownNumbers()}) // It cannot fail for strings and numbers.
+			// The encoding cannot fail for strings and numbers.
+			data, _ = json.Marshal(ownerObject{self, kafka.NewUUID().String(), m.ownNumbers()})
 			if err = store.Create(ctx, key, bytes.NewReader(data), int64(len(data))); errors.Is(err, fs.ErrExist) {
 				data, err = objstore.ReadAll(ctx, store, key, maxMarkerSize)
 			}
@@ -256,9 +286,8 @@ func (m *Manager) readOwners(ctx context.Context, o *ownership, shouldClaim clai
 		}
 		o.generation, o.current, o.wasOwner = o.generation+1, next.owner, o.wasOwner || next.owner == self
 		o.used = UsedNumbers{max(o.used.LeaderEpoch, next.LeaderEpoch), max(o.used.ProducerID, next.ProducerID)}
-		o.err = m.ownerError(o, self)
+		o.claimID, o.err = cmp.Or(next.ClaimID, legacyClaimID), m.ownerError(o, self)
 	}
-	return nil
 }
 
 func (m *Manager) ownerError(o *ownership, self owner) error {
@@ -296,7 +325,7 @@ func (m *Manager) Health() error {
 func (m *Manager) runOwnership() {
 	var reported string
 	beat := heartbeat{process: kafka.NewUUID().String()}
-	for delay := time.Second; pause.For(m.ctx, delay) == nil; {
+	for delay := time.Second; m.awaitOwnerCheck(delay); {
 		wasWritable := m.CheckWritable() == nil
 		err := m.ConfirmOwner(m.ctx)
 		if err == nil && m.IsLowestBroker() {
@@ -327,6 +356,16 @@ func (m *Manager) runOwnership() {
 			m.restartMaintenance()
 		}
 	}
+}
+
+// awaitOwnerCheck waits for the delay, or until a store is claimed. It reports false if the Manager is closing.
+func (m *Manager) awaitOwnerCheck(delay time.Duration) bool {
+	select {
+	case <-time.After(delay):
+	case <-m.claim.appeared:
+	case <-m.ctx.Done():
+	}
+	return m.ctx.Err() == nil
 }
 
 // restartMaintenance makes all replicas look for work at the next scan.

@@ -344,6 +344,9 @@ func (t *term) offload(ctx context.Context, s *logState) error {
 		}
 	}
 	end, roll := s.planOffload(urgent)
+	if urgent == 0 && !t.m.settings().ReadOnly && !t.m.claim.isConfirmed.Load() {
+		end = 0 // This broker may be unable to read the store that has the records.
+	}
 	active := s.active()
 	roll = roll || active.size > 0 && active.end <= s.start ||
 		s.mustRollReferences(t.m.settings().Diskless.SegmentMs)

@@ -101,6 +101,11 @@ const (
 	// step of a restore, and holds metadata records. The response has the same tag, which is empty.
 	RestoreTag = 20_090
 
+	// StoreViewTag is a tagged field of AllocateProducerIds, which only brokers may send. It turns the request into a
+	// report of the broker's object store, and holds a metadata.StoreView as JSON. The response has the same tag, which
+	// is empty.
+	StoreViewTag = 20_091
+
 	// MirrorTag is a tagged field of AllocateProducerIds, which only brokers may send. It turns the request into a
 	// change of a mirror (ADR 24), and holds a metadata.MirrorChange as JSON. In the response it holds the result.
 	MirrorTag = 20_180
@@ -140,6 +145,9 @@ const RemoteSegmentTag = 20_081
 // DisklessFeature is a feature in the registration of a broker that can serve diskless topics (ADR 25). It is never
 // finalized, so it does not keep Apache Kafka from reading the metadata.
 const DisklessFeature = "moldau.diskless.version"
+
+// StoreViewFeature is like DisklessFeature, for a broker that reports its object store with StoreViewTag.
+const StoreViewFeature = "moldau.store.view.version"
 
 // DelayFeature is like DisklessFeature, for a broker that can serve delay topics (ADR 26).
 const DelayFeature = "moldau.delay.version"
