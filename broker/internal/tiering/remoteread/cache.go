@@ -203,13 +203,14 @@ func (c *Cache) IndexDownloads() int64 { return c.indexRequests.Load() }
 // Trim enforces the size limits. It must be called periodically, to free the chunks that no consumer has read.
 func (c *Cache) Trim() {
 	settings := c.opts.Config()
-	c.evict(unreadTTL, settings.CacheBytes, min(max(settings.IndexCacheBytes, minIndexBytes), maxIndexBytes))
+	// Keep the newest chunk and the newest index even if they exceed the limits, so that their reader can finish.
+	c.evict(unreadTTL, settings.CacheBytes, min(max(settings.IndexCacheBytes, minIndexBytes), maxIndexBytes), 1)
 }
 
 // Clear evicts all loaded entries, for example to free space on a full disk.
-func (c *Cache) Clear() { c.evict(0, -1, -1) }
+func (c *Cache) Clear() { c.evict(0, -1, -1, 0) }
 
-func (c *Cache) evict(unreadFor time.Duration, diskBytes, memoryBytes int64) {
+func (c *Cache) evict(unreadFor time.Duration, diskBytes, memoryBytes int64, keep int) {
 	var evicted []*chunk
 	c.mu.Lock()
 	for element := c.unread.entries.Front(); element != nil; {
@@ -220,8 +221,7 @@ func (c *Cache) evict(unreadFor time.Duration, diskBytes, memoryBytes int64) {
 		}
 	}
 	for l, limit := range map[*lru]int64{&c.disk: diskBytes - c.unread.bytes.total, &c.memory: memoryBytes} {
-		// Keep the newest index even if it exceeds the limit, so that the reader that needs it can finish.
-		for l.bytes.total > limit && l.entries.Len() > 0 && (l.entries.Len() > 1 || l == &c.disk || limit < 0) {
+		for l.bytes.total > limit && l.entries.Len() > keep {
 			evicted = append(evicted, c.removeLocked(l.entries.Front().Value.(*entry))...)
 		}
 	}

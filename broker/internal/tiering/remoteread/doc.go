@@ -20,7 +20,8 @@
 //
 // A chunk that has not been read yet is not evicted. To keep the cache within its size, no download starts while such
 // chunks fill it, and read-ahead stops at half of it. Many consumers then take turns instead of evicting each other's
-// chunks.
+// chunks. A batch can be larger than the cache, so a read needs only one chunk at a time (skip.go), and the chunk that
+// was read last may exceed the size.
 //
 // A reader starts a download only while it uses less of the queue, and of that space, than remains free. One reader can
 // therefore take at most half of either, and n readers leave about 1/(n+1) for another.

@@ -98,7 +98,7 @@ func (c *Cache) Read(l *Log, q Query) (result Result, err error) {
 			continue
 		}
 		found := false
-		err = c.eachChunk(l, piece, q.From, func(at position, ch *chunk) (more bool, err error) {
+		err = c.eachChunk(l, piece, q.From, q.UpTo, func(at position, ch *chunk) (more bool, err error) {
 			upTo := min(q.UpTo, piece.To, ch.records.NextOffset())
 			if result.Records, found, err = ch.records.Read(q.From, q.MaxBytes, upTo, q.MinOne); err != nil || !found {
 				return true, err
@@ -120,9 +120,10 @@ func (c *Cache) Read(l *Log, q Query) (result Result, err error) {
 	return Result{}, nil
 }
 
-// eachChunk calls visit for the chunks of a piece, from the one that has the given offset, until it returns false.
+// eachChunk calls visit for the chunks of a piece, from the one that has the given offset, until it returns false. It
+// may skip the chunks that a read of [from, upTo) does not need.
 func (c *Cache) eachChunk(
-	l *Log, piece remotemeta.Piece, from kafka.Offset, visit func(position, *chunk) (more bool, err error),
+	l *Log, piece remotemeta.Piece, from, upTo kafka.Offset, visit func(position, *chunk) (more bool, err error),
 ) error {
 	at := position{piece: piece}
 	if from > piece.Start && c.numChunks(piece.Segment) > 1 {
@@ -133,6 +134,9 @@ func (c *Cache) eachChunk(
 		at.n = table.find(from)
 	}
 	for ; at.n < c.numChunks(piece.Segment); at.n++ {
+		if c.canSkipChunk(at, from, upTo) {
+			continue
+		}
 		ch, err := c.chunk(l, at)
 		if err != nil {
 			return err
@@ -159,7 +163,8 @@ func (c *Cache) table(p remotemeta.Partition, meta *remotemeta.Segment, w Waiter
 			return nil, 0, err
 		}
 		table, err := s.chunkTable(ctx)
-		return table, 2 * int64(len(table.starts)) * int64(unsafe.Sizeof(segment.Boundary{})), err
+		perChunk := 2*unsafe.Sizeof(segment.Boundary{}) + unsafe.Sizeof(chunkEnds{})
+		return table, int64(len(table.ends)) * int64(perChunk), err
 	})
 }
 
@@ -232,14 +237,18 @@ func (c *Cache) readAheadLocked(l *Log, at position, run int, isUrgent bool) {
 			next.n = at.n + 1
 		}
 		for ; next.n < c.numChunks(piece.Segment); next.n++ {
-			isIdle := c.loading.total < slots
-			if window == 0 || !isIdle || c.unread.bytes.total >= settings.CacheBytes/2 {
+			if window == 0 || c.loading.total >= slots {
 				return
 			}
 			window--
-			if c.lookupLocked(next.key()) == nil {
-				c.startChunkLocked(l.Partition, next, readAheadReader, isUrgent)
+			size := c.expectedSizeLocked(next)
+			if size == 0 || c.lookupLocked(next.key()) != nil {
+				continue
 			}
+			if c.unread.bytes.total+size > settings.CacheBytes/2 {
+				return
+			}
+			c.startChunkLocked(l.Partition, next, readAheadReader, isUrgent)
 		}
 	}
 }
@@ -259,9 +268,24 @@ func (c *Cache) startChunkLocked(p remotemeta.Partition, at position, reader str
 	if e != nil {
 		e.reader = reader
 		c.loading.add(reader, 1)
-		e.moveTo(&c.unread, max(min(c.chunkSize, int64(at.piece.Size)), minCost))
+		e.moveTo(&c.unread, max(c.expectedSizeLocked(at), minCost))
 	}
 	return e
+}
+
+// expectedSizeLocked returns the size of a chunk in bytes. That is an estimate unless the segment's table is cached.
+func (c *Cache) expectedSizeLocked(at position) int64 {
+	if table := c.cachedTableLocked(at); table != nil {
+		part := table.span(at.n)
+		return part.end - part.position
+	}
+	return min(c.chunkSize, int64(at.piece.Size))
+}
+
+// cachedTableLocked returns the table of a chunk's segment, or nil if that is not cached.
+func (c *Cache) cachedTableLocked(at position) *chunkTable {
+	table, _ := resultLocked[*chunkTable](c.entries[key{segment: at.piece.ID, part: tablePart}], nil)
+	return table
 }
 
 // chunkLimits makes the index of a chunk small enough to stay in memory.
@@ -279,17 +303,18 @@ func (c *Cache) download(ctx context.Context, p remotemeta.Partition, at positio
 	}
 	ch := &chunk{records: segment.NewTemporary(c.dir, prefix, at.piece.Start)}
 	purpose := Purpose{Kind: admission.Download, IsUrgent: isUrgent}
-	isEmptied := c.numChunks(at.piece.Segment) == 1
+	var recordsEnd kafka.Offset
 	err = table.segment.stream(ctx, purpose, table.span(at.n), func(batches []byte) error {
 		if b, _, err := record.Read(batches); err == nil && ch.records.Size() == 0 {
 			ch.start = b.BaseOffset()
 		}
 		ch.transactional = ch.transactional || mayBeTransactional(batches)
-		isEmptied = isEmptied && arePlaceholders(batches)
+		recordsEnd = max(recordsEnd, endOfRecords(batches))
 		return cacheError(ch.records.Append(batches, chunkLimits))
 	})
-	if err == nil && isEmptied {
-		c.emptied.add(at.piece.Segment)
+	if err == nil {
+		end := ch.records.NextOffset()
+		c.rememberEnds(table, at, chunkEnds{records: min(recordsEnd, end), batches: end})
 	}
 	if IsDamage(err) && ch.records.Size() > 0 {
 		ch.damage, err = err, nil // Consumers can still read up to the damage.
@@ -420,7 +445,7 @@ func (c *Cache) FindTimestamp(
 		from = max(from, segment.OffsetBeforeTimestamp(index, piece.Start, piece.End, timestamp))
 	}
 	found, err = await(ctx, func() (found bool, _ error) {
-		err := c.eachChunk(l, piece, from, func(_ position, ch *chunk) (more bool, err error) {
+		err := c.eachChunk(l, piece, from, piece.To, func(_ position, ch *chunk) (more bool, err error) {
 			if match, found, err = ch.records.FindTimestamp(timestamp, from); err == nil && !found {
 				from = max(from, ch.records.NextOffset()) // Do not search this chunk again after the next download.
 			}

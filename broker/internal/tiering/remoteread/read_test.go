@@ -2,6 +2,7 @@ package remoteread
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"runtime"
 	"slices"
@@ -38,12 +39,25 @@ type fixture struct {
 }
 
 func newFixture(t *testing.T, segments, perSegment kafka.Offset, aborted ...segment.AbortedTxn) *fixture {
-	return newCompactedFixture(t, 0, segments, perSegment, aborted...)
+	return newFixtureOf(t, placeholdersBelow(0), segments, perSegment, aborted...)
 }
 
-// newCompactedFixture is like newFixture, but the offsets below firstRecord have only placeholders.
-func newCompactedFixture(
-	t *testing.T, firstRecord, segments, perSegment kafka.Offset, aborted ...segment.AbortedTxn,
+// batchFunc adds the records of the batch that begins at an offset.
+type batchFunc func(b *record.Builder, offset kafka.Offset)
+
+func placeholdersBelow(firstRecord kafka.Offset) batchFunc {
+	return func(b *record.Builder, offset kafka.Offset) {
+		if offset < firstRecord {
+			b.SetLastOffset(offset)
+		} else {
+			b.Append(1, nil, make([]byte, 10_000))
+		}
+	}
+}
+
+// newFixtureOf is like newFixture for other batches.
+func newFixtureOf(
+	t *testing.T, fill batchFunc, segments, perSegment kafka.Offset, aborted ...segment.AbortedTxn,
 ) *fixture {
 	f := &fixture{t: t, store: memstore.New(), log: &Log{End: segments * perSegment}}
 	f.log.Partition = remotemeta.Partition{Topic: "events", TopicID: kafka.NewUUID()}
@@ -58,14 +72,11 @@ func newCompactedFixture(
 	var all []*remotemeta.Segment
 	for start := kafka.Offset(0); start < f.log.End; start += perSegment {
 		var data []byte
-		for offset := start; offset < start+perSegment; offset++ {
+		for offset := start; offset < start+perSegment; {
 			b := record.NewBuilder(record.NewOptions(offset))
-			if offset < firstRecord {
-				b.SetLastOffset(offset)
-			} else {
-				b.Append(1, nil, make([]byte, 10_000))
-			}
-			data = append(data, b.Build()...)
+			fill(b, offset)
+			batch := b.Build()
+			data, offset = append(data, batch...), batch.NextOffset()
 		}
 		s := &remotemeta.Segment{
 			ID: kafka.NewUUID(), Start: start, End: start + perSegment, Size: int32(len(data)),
@@ -187,7 +198,7 @@ func TestMoreConsumersThanChunksAllMakeProgress(t *testing.T) {
 func TestReadPassesMoreEmptiedSegmentsThanTheCacheHolds(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const emptied = 3 * max(cacheBytes/minCost, minIndexBytes/entryOverhead) / 2
-		f := newCompactedFixture(t, emptied, emptied+1, 1)
+		f := newFixtureOf(t, placeholdersBelow(emptied), emptied+1, 1)
 		f.opts.Config().IndexCacheBytes = 1
 		ctx, cancel := context.WithTimeout(t.Context(), emptied*10*latency)
 		defer cancel()
@@ -202,6 +213,39 @@ func TestReadPassesMoreEmptiedSegmentsThanTheCacheHolds(t *testing.T) {
 			got.Release()
 			if got.BaseOffset != upTo-1 || got.Size == 0 {
 				t.Errorf("a read up to %d returns %d bytes at offset %d", upTo, got.Size, got.BaseOffset)
+			}
+		}
+	})
+}
+
+func TestBatchesLargerThanTheCacheAreReadWithoutDelay(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		// Each group of five offsets has two large batches of two records, and then a placeholder.
+		f := newFixtureOf(t, func(b *record.Builder, offset kafka.Offset) {
+			if offset%5 == 4 {
+				b.SetLastOffset(offset)
+				return
+			}
+			b.Append(1, nil, make([]byte, cacheBytes))
+			b.Append(1, nil, nil)
+		}, 2, 10)
+		for _, step := range [][2]kafka.Offset{{0, 0}, {2, 2}, {4, 5}, {7, 7}, {9, 10}, {12, 12}, {17, 17}} {
+			ctx, cancel := context.WithTimeout(t.Context(), unreadTTL/2)
+			fetch := func() (segment.Slice, error) {
+				return segment.SkipPlaceholders(step[0], f.log.End, func(from kafka.Offset) (segment.Slice, error) {
+					f.Trim()
+					result, err := f.Read(f.log, Query{From: from, UpTo: f.log.End, MinOne: true})
+					return result.Records, err
+				})
+			}
+			// A waiting fetch first probes for records, and then reads them.
+			probed, probeErr := await(ctx, fetch)
+			probed.Release()
+			got, err := fetch()
+			got.Release()
+			cancel()
+			if err = cmp.Or(probeErr, err); err != nil || got.BaseOffset != step[1] {
+				t.Fatalf("a fetch at offset %d returns the offset %d and the error %v", step[0], got.BaseOffset, err)
 			}
 		}
 	})

@@ -234,11 +234,13 @@ func (s *Segment) checkFirstBatch(part span, batches []byte) error {
 type chunkTable struct {
 	segment *Segment
 	starts  []segment.Boundary
+	// ends has an element for each chunk. It is guarded by Cache.mu.
+	ends []chunkEnds
 }
 
 func (s *Segment) chunkTable(ctx context.Context) (*chunkTable, error) {
-	table := &chunkTable{segment: s}
-	if s.cache.numChunks(s.Segment) == 1 {
+	table := &chunkTable{segment: s, ends: make([]chunkEnds, s.cache.numChunks(s.Segment))}
+	if len(table.ends) == 1 {
 		return table, nil
 	}
 	index, err := s.index(ctx, layout.OffsetIndex, nil)
