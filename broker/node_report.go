@@ -54,6 +54,7 @@ func (r *nodeReports) Local() *nodetag.Report {
 		Access:       nodetag.AccessOf(config.Policy(s.static.Broker.Raw())),
 	}
 	report.HeldBack = s.background.heldBack()
+	report.IgnoresDisklessDefault = b.IgnoresDisklessDefault()
 	report.ListenerErrors = s.dynamicListeners.Failures()
 	if shares := s.shares.Load(); shares != nil {
 		report.ShareSkips = shares.Stats.Skips()

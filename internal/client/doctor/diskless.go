@@ -24,11 +24,31 @@ func checkDiskless(e *examination) {
 			topics[t.Topic] = true
 		}
 	}
+	checkDisklessDefault(e)
 	checkDisklessObjects(e)
 	if len(topics) > 0 {
 		checkDisklessWrites(e)
 		checkDisklessRestorePoints(e)
 		checkDisklessRacks(e, topics)
+	}
+}
+
+func checkDisklessDefault(e *examination) {
+	var brokers []string
+	for _, b := range e.brokers {
+		if b.Report != nil && b.Report.IgnoresDisklessDefault {
+			brokers = append(brokers, fmt.Sprint("broker ", b.NodeID))
+		}
+	}
+	if len(brokers) > 0 {
+		e.report(Finding{
+			Severity: Warning,
+			Summary:  "log.diskless.enable=true has no effect on " + human.Count(len(brokers), "broker"),
+			Risk:     "Without an object store, the records need disk space and are replicated between zones.",
+			Affected: brokers,
+			Hint:     "Start all nodes with --store (moldau.store.url), or remove log.diskless.enable.",
+			Command:  "moldau store status",
+		})
 	}
 }
 

@@ -21,6 +21,9 @@ func disklessScenarios() []scenario {
 	return []scenario{
 		{"a healthy diskless topic", withDiskless(status{ProducedBytes: gib, SameRackBytes: gib}), "", ""},
 		{"suspended diskless topics", withDiskless(status{Suspended: "old"}), "diskless warning", "broker 2: old"},
+		{"a diskless default without a store", func(f *Facts) {
+			f.Nodes[1].Report.IgnoresDisklessDefault = true
+		}, "diskless warning", "log.diskless.enable=true has no effect"},
 		{"a suspension without diskless topics", withDiskless(status{Suspended: "old"}, switchBack), "", ""},
 		{"a failed diskless upload", withDiskless(status{UploadError: "denied"}), "diskless critical", "2: denied"},
 		{"a failed diskless read", withDiskless(status{ReadError: "gone"}, switchBack), "diskless critical", "2: gone"},

@@ -102,6 +102,14 @@ func disklessSettings(v values) DisklessSettings {
 	return s
 }
 
+var errDisklessDefaultIgnored = messageError("log.diskless.enable=true has no effect without an object store: " +
+	"start all nodes with --store (moldau.store.url), or remove the setting")
+
+// IgnoresDisklessDefault reports whether a broker has log.diskless.enable=true, but no store for diskless topics.
+func (b *Broker) IgnoresDisklessDefault() bool {
+	return b.IsBroker && b.Store.URL == "" && b.values.bool("log.diskless.enable")
+}
+
 // resolveDiskless makes the values v of a topic consistent, given its own overrides. A diskless topic is tiered, and a
 // topic that cannot upload segments is not diskless.
 func resolveDiskless(broker, v values, own map[string]string) {

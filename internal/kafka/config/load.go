@@ -42,7 +42,7 @@ type Sources struct {
 type Warning string
 
 // Defaults returns the configuration of an unconfigured node: a single-node cluster that is reachable only from this
-// machine. Internal topics keep Kafka's replication factors, and gain replicas as other brokers join.
+// machine. Internal topics keep Kafka's replication factors and min.insync.replicas. Both apply as other brokers join.
 func Defaults() map[string]string {
 	return map[string]string{
 		"process.roles":                       "broker,controller",
@@ -52,10 +52,8 @@ func Defaults() map[string]string {
 		"controller.quorum.bootstrap.servers": "localhost:9093",
 		"listener.security.protocol.map": "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL," +
 			"SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL",
-		"log.dirs":                              "./moldau-data",
-		"transaction.state.log.min.isr":         "1",
-		"share.coordinator.state.topic.min.isr": "1",
-		"group.initial.rebalance.delay.ms":      "0",
+		"log.dirs":                         "./moldau-data",
+		"group.initial.rebalance.delay.ms": "0",
 	}
 }
 

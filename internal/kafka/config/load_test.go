@@ -43,6 +43,15 @@ func TestDefaultConfigurationIsValid(t *testing.T) {
 	}
 }
 
+// The defaults also apply to the nodes of a cluster that is configured only with overrides.
+func TestDefaultsKeepTheMinISROfInternalTopics(t *testing.T) {
+	s, _, err := Load(Sources{})
+	if err != nil || s.Broker.TransactionStateLogMinISR != 2 || s.Broker.ShareCoordinatorStateTopicMinISR != 2 {
+		t.Errorf("got %d and %d with the error %v",
+			s.Broker.TransactionStateLogMinISR, s.Broker.ShareCoordinatorStateTopicMinISR, err)
+	}
+}
+
 func TestSingleNodeDefaultsFollowExplicitSettings(t *testing.T) {
 	for _, c := range []struct {
 		overrides []string
@@ -403,6 +412,8 @@ func TestLoadWarnsAboutUnknownAndIneffectiveKeys(t *testing.T) {
 		{"inter.broker.protocol.version=3.0", "metadata.version"},
 		{"log.message.format.version=3.0", "one record format"},
 		{"broker.id=1", ""},
+		{"log.diskless.enable=true", "log.diskless.enable=true has no effect"},
+		{"log.diskless.enable=true\nmoldau.store.url=/store", ""},
 		{
 			"num.io.thread=3",
 			"num.io.thread (f:7) is not a known configuration and has no effect; did you mean num.io.threads?",

@@ -47,6 +47,9 @@ func (l *loader) addWarnings(b *Broker) {
 			l.warn("super.users treats %q as one principal: separate principals with semicolons", user)
 		}
 	}
+	if b.IgnoresDisklessDefault() {
+		l.warn("%v", errDisklessDefaultIgnored)
+	}
 	l.warnUnusedOverrides(b)
 	for _, a := range b.AdvertisedListeners {
 		if a.Derived {

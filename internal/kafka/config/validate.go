@@ -366,6 +366,9 @@ func ValidateBroker(
 	}
 	current := ResolveBroker(static, dynDefault, dynBroker)
 	err := checkChange(static, current, b)
+	if err == nil && b.IgnoresDisklessDefault() && !current.IgnoresDisklessDefault() {
+		err = errDisklessDefaultIgnored
+	}
 	if err == nil && changesListeners {
 		err = errors.Join(checkDynamicAdvertised(static, b), checkNewProtections(current, b, before, next))
 	}

@@ -133,6 +133,20 @@ func TestIgnoredMoldauKeysRejectDynamicUpdates(t *testing.T) {
 	}
 }
 
+func TestDisklessDefaultNeedsAStore(t *testing.T) {
+	static, _, err := Load(Sources{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	set := map[string]string{"log.diskless.enable": "true"}
+	if got := formatResult(ValidateBroker(static, nil, nil, false, set)); !strings.Contains(got, "moldau.store.url") {
+		t.Errorf("got %s", got)
+	}
+	if err := ValidateBroker(static, set, nil, false, set); err != nil {
+		t.Errorf("a stored value blocks other changes: %v", err)
+	}
+}
+
 // Keys such as super.users take effect only at startup. A dynamic update must be rejected, because the operator would
 // otherwise assume that the new value is in use.
 func TestStartupOnlyKeysRejectDynamicUpdates(t *testing.T) {

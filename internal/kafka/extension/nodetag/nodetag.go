@@ -44,6 +44,8 @@ type Report struct {
 	ListenerErrors []string `json:"listenerErrors,omitempty"`
 	// HeldBack names the kinds of background work that have had little more than their minimum share for minutes.
 	HeldBack []string `json:"heldBack,omitempty"`
+	// IgnoresDisklessDefault is true if the broker has log.diskless.enable=true, but no store for diskless topics.
+	IgnoresDisklessDefault bool `json:"ignoresDisklessDefault,omitempty"`
 }
 
 // Skip counts the records that were skipped for one reason.
