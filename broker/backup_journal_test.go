@@ -276,6 +276,34 @@ func TestJournalReplaysTransactionsAndDeletions(t *testing.T) {
 	}
 }
 
+func TestJournalRestoresRelaxedRetention(t *testing.T) {
+	t.Parallel()
+	store := memstore.New()
+	n := startJournaledNode(t, store, "compacted", "relaxed", "tightened")
+	must.OK(t, n.alterTopic("compacted", "cleanup.policy", "compact"))
+	must.OK(t, n.alterTopic("relaxed", "retention.bytes", "1000000"))
+	createBackup(t, n.client())
+	n.produce("relaxed", 0, 1)
+	awaitJournal(t, store, "relaxed", 1)
+	must.OK(t, n.alterTopic("compacted", "cleanup.policy", "delete"))
+	must.OK(t, n.alterTopic("tightened", "retention.ms", "3600000"))
+	must.OK(t, n.alterTopic("relaxed", "retention.ms", "-1", "retention.bytes", "2000000"))
+	must.Eventually(t, "the logs have the settings", func() bool {
+		return n.firstLog("relaxed").Config().RetentionMs < 0
+	})
+	n.stop()
+	n = startBackupNode(t, store, restoreSettings...)
+	want := []string{
+		"compacted (cleanup.policy=delete)", "relaxed (retention.ms=-1)", "relaxed (retention.bytes=2000000)",
+	}
+	if got := n.shared.restored.Journal.Settings; !slices.Equal(got, want) {
+		t.Errorf("the report has the settings %q, want %q", got, want)
+	}
+	if c := n.firstLog("relaxed").Config(); c.RetentionMs != -1 || n.firstLog("compacted").Config().Cleanup.Compact {
+		t.Error("the restored topics have the settings of the point")
+	}
+}
+
 func TestJournalReplayResumesAfterARestart(t *testing.T) {
 	t.Parallel()
 	const count = 20 // A broker downloads fewer objects at a time.

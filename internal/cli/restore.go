@@ -94,6 +94,9 @@ func journalFacts(env *cmdline.Env, r *restorepoint.Report) (facts [][2]string) 
 			[2]string{"Repeats", env.Warn("groups read these records again") +
 				"; a redrive can repeat those that were redriven after the point"})
 	}
+	if len(j.Settings) > 0 {
+		facts = append(facts, [2]string{"Newer settings", strings.Join(j.Settings, ", ")})
+	}
 	if len(j.LastWrites) > 0 {
 		facts = append(facts, [2]string{"Journal ends", strings.Join(j.LastWrites, ", ") + "; later records are lost"})
 	}

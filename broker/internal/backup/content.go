@@ -167,48 +167,13 @@ func (c *content) topicRecords(
 		}
 	}
 	records = append(records, c.schemasTopicRecords(brokers, former)...)
-	records = append(records, c.retentionRecords(retentionOf(settings))...)
+	records = append(records, c.defaultRetentionRecords(settings)...)
 	for record := range c.image.Records() {
 		if r, ok := record.(*metadata.ConfigRecord); ok && isImported(r) {
 			records = append(records, r)
 		}
 	}
-	return append(records, stayTiered...)
-}
-
-func retentionOf(settings *config.Broker) restorepoint.Retention {
-	defaults := settings.TopicDefaults
-	var policy []string
-	if defaults.Cleanup.Compact {
-		policy = append(policy, "compact")
-	}
-	if defaults.Cleanup.Delete {
-		policy = append(policy, "delete")
-	}
-	return restorepoint.Retention{
-		Ms: defaults.RetentionMs, Bytes: defaults.RetentionBytes, Policy: strings.Join(policy, ","),
-	}
-}
-
-// retentionRecords returns the cluster-wide defaults that keep a cluster with the given retention from deleting records
-// that the old cluster would have kept.
-func (c *content) retentionRecords(current restorepoint.Retention) (records []metadata.Record) {
-	old := c.Retention
-	if old == nil {
-		return nil
-	}
-	setIf := func(needed bool, name string, value any) {
-		if needed {
-			records = append(records, &metadata.ConfigRecord{
-				ResourceType: metadata.ResourceBroker, Name: name, Value: new(fmt.Sprint(value)),
-			})
-		}
-	}
-	isLower := func(limit, other int64) bool { return limit >= 0 && (other < 0 || limit < other) }
-	setIf(isLower(current.Ms, old.Ms), "log.retention.ms", old.Ms)
-	setIf(isLower(current.Bytes, old.Bytes), "log.retention.bytes", old.Bytes)
-	setIf(!strings.Contains(old.Policy, current.Policy), "log.cleanup.policy", old.Policy)
-	return records
+	return slices.Concat(records, stayTiered, plan.settings)
 }
 
 // isImported reports whether a config applies to the new cluster. Throttles belong to reassignments of the old one.

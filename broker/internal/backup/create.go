@@ -83,7 +83,7 @@ type attempt struct {
 
 func (a *attempt) run(ctx context.Context) (*restorepoint.Manifest, error) {
 	m := &restorepoint.Manifest{RestorePoint: storetag.RestorePoint{ID: a.point, ClusterID: a.opts.ClusterID}}
-	m.Retention = new(retentionOf(a.opts.Config()))
+	m.Retention = new(retentionOf(a.opts.Config().TopicDefaults))
 	image, err := a.currentImage(ctx)
 	if err != nil {
 		return nil, err

@@ -11,6 +11,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/objstore/restorepoint"
 )
 
 // journalReadBytes is the size of each read from a log.
@@ -41,6 +42,8 @@ type cursor struct {
 	// kafka.NoLeaderEpoch.
 	leaderEpoch    kafka.LeaderEpoch
 	logStart, next kafka.Offset
+	// retention is that of the last entry.
+	retention restorepoint.Retention
 	// gapEnd is the end of the last batches that the journal may lack, and referencesEnd that of its last reference.
 	gapEnd, referencesEnd kafka.Offset
 	// inheritedEnd is the offset at which this broker took over the journal, at the time inheritedAt. Only the former
@@ -72,12 +75,13 @@ func (c *cursor) read(tierEnd, end kafka.Offset, base journal.Base) (*journal.En
 		Partition: remotemeta.Partition{Topic: topic, TopicID: id.topicID, Partition: id.partition},
 		Epochs:    base.Trim(log.Epochs()),
 		LogStart:  log.LogStartOffset(), HighWatermark: min(end, log.HighWatermark()),
+		Retention: new(retentionOf(log.Config())),
 	}
 	if len(e.Epochs) == 0 {
 		return nil, nil
 	}
 	isSameTerm := e.LeaderEpoch() == c.leaderEpoch
-	if isSameTerm && c.next >= e.HighWatermark && c.logStart == e.LogStart {
+	if isSameTerm && c.next >= e.HighWatermark && c.logStart == e.LogStart && c.retention == *e.Retention {
 		return nil, nil
 	}
 	if epoch, epochEnd := log.EndOffsetForEpoch(c.leaderEpoch); epoch != c.leaderEpoch || epochEnd < c.next {
@@ -97,6 +101,7 @@ func (c *cursor) read(tierEnd, end kafka.Offset, base journal.Base) (*journal.En
 		return nil, err
 	}
 	c.leaderEpoch, c.logStart, c.next, c.isUnreadable = e.LeaderEpoch(), e.LogStart, e.To, false
+	c.retention = *e.Retention
 	return e, nil
 }
 

@@ -41,7 +41,9 @@ type journalPlan struct {
 	// replacesSchemas is true if the tail of schemasID replaces the schemas of the point, instead of following them.
 	replacesSchemas bool
 	nextProducerID  kafka.ProducerID
-	report          *restorepoint.JournalReport
+	// settings holds the topic configs that replace those of the point.
+	settings []metadata.Record
+	report   *restorepoint.JournalReport
 }
 
 // isApplicationState reports whether a topic must stay at the point together with the group offsets. A streams
@@ -174,8 +176,9 @@ func (s *Service) planJournal(ctx context.Context, c *content, state metadata.Re
 	}
 	p := planner{
 		journalPlan: &journalPlan{untilMs: state.JournalUntilMs, tails: map[partitionID]journal.Tail{}},
-		point:       c, bases: c.bases(), self: s.journalCluster(state),
+		point:       c, bases: c.bases(), self: s.journalCluster(state), config: s.opts.Config(),
 		summaries: map[partitionID]*journal.Summary{}, lastWrites: map[string]int64{}, missing: map[string]bool{},
+		retentions: map[kafka.UUID]*restorepoint.Retention{},
 	}
 	if p.stored, err = listStoredObjects(ctx, s.opts.Tier.Store()); err != nil {
 		return nil, err
@@ -239,6 +242,9 @@ type planner struct {
 	self      journal.Cluster
 	stored    *storedObjects
 	summaries map[partitionID]*journal.Summary
+	config    *config.Broker
+	// retentions holds the settings in the newest entry of each topic that follows the point, by the topic's ID.
+	retentions map[kafka.UUID]*restorepoint.Retention
 	// lastWrites holds the Unix time of each broker's last object, by its description.
 	lastWrites map[string]int64
 	missing    map[string]bool
@@ -275,6 +281,9 @@ func (p *planner) add(ctx context.Context, stored objstore.Object, o *journal.Ob
 			p.summaries[id].Add(&e, func(b record.Batch) bool {
 				return b.NextOffset() <= base.End || p.stored.has(ctx, b.Location())
 			})
+			if isNewer || e.To > base.End {
+				p.retentions[e.TopicID] = e.Retention
+			}
 			isNeeded, hasSchemas = isNeeded || e.To > base.End, hasSchemas || id == schemasID
 		case ok || e.HighWatermark == 0:
 		case p.point.image.TopicByID(e.TopicID) != nil:
@@ -295,6 +304,7 @@ func (p *planner) finish() *journalPlan {
 	p.report = new(restorepoint.JournalReport)
 	for t := range p.point.image.Topics() {
 		p.planTopic(t)
+		p.planRetention(t)
 	}
 	p.planSchemas()
 	p.reportRaisedOffsets()
@@ -402,6 +412,9 @@ func logJournalReport(log *slog.Logger, point string, r *restorepoint.JournalRep
 	if len(r.LastWrites) > 0 {
 		log.Info("The restore has read the journal of diskless topics", "recovered", abbreviate(r.Recovered),
 			"lastWrites", r.LastWrites)
+	}
+	if len(r.Settings) > 0 {
+		log.Info("Some diskless topics have settings from after the restore point", "settings", abbreviate(r.Settings))
 	}
 	for _, missing := range r.Missing {
 		log.Warn("The restore lacks records of diskless topics", "missing", missing)

@@ -35,7 +35,7 @@ type Manifest struct {
 	Retention *Retention `json:"retention,omitempty"`
 }
 
-// Retention holds the brokers' defaults for retention.ms, retention.bytes and cleanup.policy.
+// Retention holds retention.ms, retention.bytes and cleanup.policy of a topic, or the brokers' defaults for them.
 type Retention struct {
 	Ms     int64  `json:"ms"`
 	Bytes  int64  `json:"bytes"`
@@ -70,6 +70,8 @@ type JournalReport struct {
 	Recovered []string
 	// Transactional lists the topics whose recovered records include transactions.
 	Transactional []string
+	// Settings describes each setting that a topic has from the journal, because that of the point would delete more.
+	Settings []string
 	// Missing describes the records that are known to be lost, with the reasons.
 	Missing []string
 	// LastWrites names each old broker with the time of its last journal object. Its later records are lost.

@@ -12,6 +12,7 @@ import (
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
+	"moldau.dev/moldau/internal/objstore/restorepoint"
 )
 
 // Prefix begins the keys of all objects of the journal.
@@ -49,6 +50,8 @@ type Entry struct {
 	// Batches holds all batches with offsets in [From, To), as they are on disk.
 	From, To kafka.Offset
 	Batches  []byte
+	// Retention holds the topic's effective settings. It is nil in the entries of Moldau 0.3.
+	Retention *restorepoint.Retention
 }
 
 // LeaderEpoch returns the epoch of the leader whose log the entry describes.
@@ -123,7 +126,14 @@ func (e *Entry) code(c *flex.Codec) {
 		c.Int64((*int64)(offset))
 	}
 	c.Bytes(&e.Batches)
-	c.Tags()
+	c.Tags(flex.Tagged(0, e.Retention != nil, func() {
+		if c.Decoding() {
+			e.Retention = new(restorepoint.Retention)
+		}
+		c.Int64(&e.Retention.Ms)
+		c.Int64(&e.Retention.Bytes)
+		c.String(&e.Retention.Policy)
+	}))
 }
 
 func (e *Entry) check() error {
