@@ -22,6 +22,7 @@ import (
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
+	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/nodehooks"
 	"moldau.dev/moldau/internal/objstore"
@@ -492,6 +493,62 @@ func TestLossOfAllReferencesIsLogged(t *testing.T) {
 	}
 	n.start()
 	must.Eventually(t, "the loss in each topic is logged", func() bool { return losses.Load() >= 2 })
+}
+
+func TestPartitionWithoutReplicasIsRecoveredFromTheJournal(t *testing.T) {
+	t.Parallel()
+	store, disk := memstore.New(), memfs.New()
+	n := newBackupNode(t, store, journalSettings...)
+	n.cfg = nodehooks.With(n.cfg, nodehooks.Hooks{FS: disk, OpenStore: store.Opener()})
+	n.start()
+	topics := []string{"payments", "recent", "uploaded"}
+	for _, topic := range topics {
+		n.createTopic(topic, 1, map[string]*string{"diskless.enable": new("true")})
+	}
+	n.awaitCoveredPartitions(len(topics))
+	n.produce("uploaded", 0, 3)
+	createBackup(t, n.client())
+	n.produce("uploaded", 3, 3)
+	n.produce("recent", 0, 6)
+	producer := n.client(kgo.TransactionalID("shop"))
+	transact(t, producer, "payments", "committed", 2)
+	endTransaction(t, producer, kgo.TryCommit)
+	transact(t, producer, "payments", "open", 4)
+	n.stop()
+	for _, topic := range topics {
+		must.OK(t, disk.RemoveAll("/data/"+topic+"-0"))
+	}
+	must.OK(t, disk.RemoveAll("/data/.kafka_cleanshutdown"))
+
+	// While the journal is unreadable, the partitions wait, and the cleanup must keep their objects.
+	var listings atomic.Int64
+	store.SetFaults(memstore.Faults{Inject: func(op memstore.Op) memstore.Fault {
+		if op.Kind == memstore.List && op.Key == objects.Prefix {
+			listings.Add(1)
+		}
+		if op.Kind == memstore.Open && strings.HasPrefix(op.Key, journal.Prefix) {
+			return memstore.FailBefore
+		}
+		return memstore.None
+	}})
+	n.start()
+	n.awaitPartitionError("read the journal")
+	if _, err := admin.New(n.client(), admin.Options{}).CreateBackup(t.Context()); err == nil {
+		t.Error("a backup has succeeded without the lost records")
+	}
+	must.Eventually(t, "the cleanup has run", func() bool { return listings.Load() > 50 })
+	store.SetFaults(memstore.Faults{})
+	for _, topic := range topics[1:] {
+		n.produce(topic, 6, 1)
+		if end := n.firstLog(topic).LogEndOffset(); end != 7 {
+			t.Fatalf("%s ends at %d, want 7", topic, end)
+		}
+		checkContiguous(t, topic, n.consume(topic, 7), 7)
+	}
+	n.produce("payments", 0, 1)
+	if got := readCommitted(t, n.client, "payments"); len(got) != 3 {
+		t.Errorf("got %d committed records, want 3", len(got))
+	}
 }
 
 func TestCopyWithReferencesCausesAWarning(t *testing.T) {

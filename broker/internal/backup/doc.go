@@ -19,7 +19,8 @@
 //
 // Between the points, the leaders of diskless topics copy their committed references to a journal (ADR 25, package
 // journal, journal_write.go). A restore of the latest point decides which of them continue the point (journal_plan.go),
-// and each new leader appends these to its log (journal_replay.go). The invariants below describe only the points.
+// and each new leader appends these to its log (journal_replay.go). A partition that has lost all its replicas does so
+// too (journal_recover.go). The invariants below describe only the points.
 //
 // Invariants:
 //

@@ -330,7 +330,9 @@ func (p *planner) planTopic(t *metadata.Topic) {
 			}
 			tail = journal.Tail{LeaderEpoch: tail.LeaderEpoch}
 		}
-		p.reportGap(kafka.TopicPartition{Topic: t.Name, Partition: index}, tail)
+		if gap := describeGap(tail); gap != "" {
+			p.missingf("%v: %s", kafka.TopicPartition{Topic: t.Name, Partition: index}, gap)
+		}
 		p.tails[id], recovered = tail, recovered+tail.End-tail.Start
 		hasTransactions = hasTransactions || tail.HasTransactions
 	}
@@ -342,16 +344,18 @@ func (p *planner) planTopic(t *metadata.Topic) {
 	}
 }
 
-func (p *planner) reportGap(tp kafka.TopicPartition, tail journal.Tail) {
+// describeGap names the records that are known to be missing after a tail. It returns "" if there are none.
+func describeGap(tail journal.Tail) string {
 	switch {
 	case tail.HasDiverged:
-		p.missingf("%v: all records after the point, because the partition had discarded records of the point", tp)
+		return "all records in the journal, because the partition had discarded records that precede them in the store"
 	case tail.LostObject != nil:
-		p.missingf("%v: offsets %d to %d, because the object %s is missing or incomplete", tp, tail.End,
+		return fmt.Sprintf("offsets %d to %d, because the object %s is missing or incomplete", tail.End,
 			tail.KnownEnd-1, objects.Key(*tail.LostObject))
 	case tail.End < tail.KnownEnd:
-		p.missingf("%v: offsets %d to %d, because the journal lacks the first of them", tp, tail.End, tail.KnownEnd-1)
+		return fmt.Sprintf("offsets %d to %d, because the journal lacks the first of them", tail.End, tail.KnownEnd-1)
 	}
+	return ""
 }
 
 // reportRaisedOffsets reports the groups whose offsets clampOffsets raises to the start of a log.

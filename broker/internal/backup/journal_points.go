@@ -172,7 +172,7 @@ func (s *Service) RequestPoint(ctx context.Context, newestID string) (none struc
 
 // sightings holds the ID of the last point that had begun when this broker first saw an object, by the object's key.
 //
-// An object of the journal has only committed batches, and an unused object of records gets no new references. A point
+// An object of the journal has only committed batches, and an unused object of records gets no new batches. A point
 // that begins later thus makes both obsolete. If a broker forgets its sightings, the objects only stay longer.
 type sightings map[string]string
 

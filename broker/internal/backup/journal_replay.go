@@ -104,7 +104,10 @@ func (s *Service) replayPass(ctx context.Context, objects []objstore.Object, ope
 // ReplayJournal implements tiering.Journal.
 func (s *Service) ReplayJournal(ctx context.Context, r *replica.Replica, epoch kafka.LeaderEpoch) error {
 	state := s.opts.Replicas.Image().Restore()
-	if state.Stage != metadata.RestoreHasTopics || state.JournalUntilMs == 0 {
+	if state.Stage != metadata.RestoreHasTopics {
+		return s.recoverLostPartition(ctx, r, epoch)
+	}
+	if state.JournalUntilMs == 0 {
 		return nil
 	}
 	c, err := s.read(ctx, state.Point)
@@ -128,8 +131,15 @@ func (s *Service) ReplayJournal(ctx context.Context, r *replica.Replica, epoch k
 	if err != nil {
 		return err
 	}
+	return finishTail(ctx, r, epoch, tail, nil)
+}
+
+// finishTail appends the last batches of a tail, if there are any, and makes the tail durable and committed.
+func finishTail(
+	ctx context.Context, r *replica.Replica, epoch kafka.LeaderEpoch, tail journal.Tail, last []byte,
+) error {
 	return r.ChangeLog(func(l *storage.Log) error {
-		if err := appendTail(l, epoch, tail, nil); err != nil {
+		if err := appendTail(l, epoch, tail, last); err != nil {
 			return err
 		}
 		l.SetHighWatermark(tail.End)

@@ -151,11 +151,15 @@ func (s *Service) hasDisklessTopics() bool {
 	return false
 }
 
+func (s *Service) writesJournal() bool {
+	settings := s.opts.Config()
+	return settings.Backup.Interval > 0 && !settings.Store.ReadOnly && s.opts.SupportsDiskless
+}
+
 // journaledReplicasLocked returns the replicas of the diskless topics, and that of _schemas, without which their
 // records could not be decoded. A topic that is no longer diskless remains until its references have left the disk.
 func (s *Service) journaledReplicasLocked() []*replica.Replica {
-	settings := s.opts.Config()
-	if settings.Backup.Interval == 0 || settings.Store.ReadOnly || !s.opts.SupportsDiskless {
+	if !s.writesJournal() {
 		return nil
 	}
 	hasDiskless := s.hasDisklessTopics()
@@ -167,7 +171,7 @@ func (s *Service) journaledReplicasLocked() []*replica.Replica {
 		case r.Log().Offline() != nil, s.opts.Replicas.Image().MirroredTopic(tp.Topic).State.IsReadOnly():
 			return true
 		case tp == schemasPartition:
-			return !hasDiskless || IsRestoring(s.opts.Replicas.Image(), settings)
+			return !hasDiskless || IsRestoring(s.opts.Replicas.Image(), s.opts.Config())
 		default:
 			return !s.isDiskless(tp.Topic) && (s.writer.cursors[r] == nil || !hasReferences(r))
 		}

@@ -83,6 +83,7 @@ type Service struct {
 	participant participant
 	restoring   restoreState
 	writer      *journalWriter
+	lost        lostPartitions
 	// unusedObjects is used only by KeptObjects.
 	unusedObjects sightings
 
@@ -106,6 +107,7 @@ func New(opts Options) *Service {
 			loading: semaphore.NewWeighted(1), reading: semaphore.NewWeighted(1), replays: newReplayQueue(),
 		},
 		writer: newJournalWriter(),
+		lost:   lostPartitions{turn: semaphore.NewWeighted(1)},
 	}
 }
 

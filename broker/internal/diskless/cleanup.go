@@ -33,7 +33,9 @@ import (
 // replica. A round does not count if a replica has moved, and the repetition covers a lost disk. It also lets reads in
 // progress finish.
 //
-// An unused object stays unused. It is therefore safe if two brokers run the cleanup, or if one of them is paused.
+// An unused object stays unused, unless a partition that has lost all its replicas recovers its references from the
+// journal. Options.Kept keeps the object until then. It is therefore safe if two brokers run the cleanup, or if one of
+// them is paused.
 
 // deletionBatch is the number of objects that are deleted after each check of the store's owner.
 const deletionBatch = 1000

@@ -85,8 +85,8 @@ type Journal interface {
 	// FlushJournal returns when the journal has a leader's committed batches below end, if it needs them. Uploads wait
 	// for this, because the replicas remove the references of uploaded records.
 	FlushJournal(ctx context.Context, r *replica.Replica, end kafka.Offset) error
-	// ReplayJournal appends the batches that follow the restore point to the log of a recovering leader. It does
-	// nothing outside a restore, and can be repeated after a failure or a crash.
+	// ReplayJournal appends the batches that follow the restore point, or else the tier, to the log of a recovering
+	// leader. It can be repeated after a failure or a crash.
 	ReplayJournal(ctx context.Context, r *replica.Replica, epoch kafka.LeaderEpoch) error
 }
 

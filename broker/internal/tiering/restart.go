@@ -215,7 +215,7 @@ func (t *term) recoverLeader(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	t.reportLostReferences(o.End)
+	formerEnd := t.replica.Log().LogEndOffset()
 	err = t.replica.ChangeLog(func(l *storage.Log) error {
 		if l.Size() == 0 && o.End > l.LogEndOffset() {
 			t.m.opts.Logger.Info("Continuing an empty log after its records in the object store",
@@ -230,6 +230,7 @@ func (t *term) recoverLeader(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	t.reportLostReferences(formerEnd)
 	var epochStart kafka.Offset
 	err = t.replica.ChangeLog(func(l *storage.Log) (err error) {
 		if epochStart, err = l.Lead(t.epoch); err != nil {
@@ -243,17 +244,18 @@ func (t *term) recoverLeader(ctx context.Context) error {
 	return err
 }
 
-// reportLostReferences logs that a diskless partition has, or may have, lost all its replicas. The journal cannot help
-// outside of a restore, because the cleanup may already have found the objects of the lost references unused (ADR 25).
-func (t *term) reportLostReferences(tierEnd kafka.Offset) {
-	const hint = "give diskless topics three replicas, because the store alone does not protect their newest records"
+// reportLostReferences logs that a diskless partition has, or may have, lost all its replicas. formerEnd is the end of
+// its log before the recovery.
+func (t *term) reportLostReferences(formerEnd kafka.Offset) {
+	const hint = "give diskless topics three replicas, because the journal lacks their last seconds, and needs " +
+		"periodic backups"
 	switch log := t.replica.Log(); {
 	case !log.Config().Tier.Diskless, t.m.opts.Replicas.Image().Restore().Stage == metadata.RestoreHasTopics:
-	case log.LogEndOffset() < tierEnd:
+	case formerEnd < log.LogEndOffset():
 		t.m.opts.Logger.Error("A diskless partition has no replica with references; any records from this offset on "+
 			"are lost, and their offsets will be used again",
-			"partition", t.id.String(), "offset", int64(tierEnd), "hint", hint)
-	case log.LogEndOffset() == 0:
+			"partition", t.id.String(), "offset", int64(log.LogEndOffset()), "hint", hint)
+	case formerEnd == 0:
 		t.m.opts.Logger.Warn("A diskless partition has no replica with references; if it had records, they are lost",
 			"partition", t.id.String(), "hint", hint)
 	}

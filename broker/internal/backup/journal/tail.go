@@ -12,9 +12,11 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// Base is the end of a partition in a restore point, and the epoch of its leader at that time.
+// Base is the end of a partition in a restore point, and the epoch of its leader at that time. For a partition that has
+// lost all its replicas, it is the end of the tier and the epoch of the last record there.
 type Base struct {
-	End         kafka.Offset
+	End kafka.Offset
+	// LeaderEpoch is kafka.NoLeaderEpoch if there is no record with which the journal could conflict.
 	LeaderEpoch kafka.LeaderEpoch
 	// LastEpoch is the leader epoch of the record before End, or 0 if it is unknown.
 	LastEpoch kafka.LeaderEpoch
@@ -31,6 +33,9 @@ func (b Base) Trim(history []leaderepoch.Entry) []leaderepoch.Entry {
 // ConflictsWith reports whether a log with the given history may lack records of the restore point. Either a later
 // leader has written below the end of the point, or the log has records of an earlier leader that the point lacks.
 func (b Base) ConflictsWith(history []leaderepoch.Entry) bool {
+	if b.LeaderEpoch == kafka.NoLeaderEpoch {
+		return false
+	}
 	if last := epochAt(history, b.End-1); last != kafka.NoLeaderEpoch && last < b.LastEpoch {
 		return true
 	}
