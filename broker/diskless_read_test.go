@@ -16,6 +16,7 @@ import (
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/storetag"
 	"moldau.dev/moldau/internal/kafka/record"
 	"moldau.dev/moldau/internal/objstore/memstore"
 )
@@ -139,6 +140,35 @@ func TestDamagedAndMissingObjectsAreReported(t *testing.T) {
 		must.OK(t, deleteBelow(c.client(), "events", 4, time.Second))
 		c.consolidate()
 		c.consume("events", 1)
+	})
+}
+
+func TestStoreCheckFindsDamagedDisklessObjects(t *testing.T) {
+	testZoned(t, "ab", func(t *testing.T, c *zonedCluster) {
+		c.place([]int32{2})
+		for i := range 5 {
+			c.produce("events", i, 1)
+		}
+		keys := slices.Sorted(slices.Values(c.objects()))
+		intact, _ := c.store.Get(keys[0])
+		c.store.Remove(keys[1])
+		c.store.Put(keys[2], intact[:10])
+		c.store.Damage(keys[3], record.HeaderSize+3)
+		c.store.Put(keys[4], intact)
+		wantDamage := func(verify bool, want ...int64) {
+			t.Helper()
+			var got []int64
+			for _, d := range c.checkStore(storetag.CheckArgs{Verify: verify}).Damaged {
+				got = append(got, d.StartOffset)
+			}
+			if !slices.Equal(got, want) {
+				t.Errorf("with Verify=%t, the damaged offsets are %v, want %v", verify, got, want)
+			}
+		}
+		wantDamage(false, 1, 2)
+		wantDamage(true, 1, 2, 3, 4)
+		must.OK(t, must.Get(c.admin().DeleteRecords(t.Context(), offsetsOf("events", 4)))(t).Error())
+		wantDamage(false, 4)
 	})
 }
 

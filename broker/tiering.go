@@ -92,6 +92,9 @@ func (b *brokerServer) startTiering(context.Context) (err error) {
 		Referenced: func(ctx context.Context, each func(remotemeta.Partition, *remotemeta.Segment)) error {
 			return backup.Referenced(ctx, b.restorePoints, each)
 		},
+		CheckObjects: func(ctx context.Context, args tiering.ObjectCheck) (int, error) {
+			return b.diskless.CheckObjects(ctx, args)
+		},
 		Restoring: b.restoring.Load,
 		Journal:   b.journal,
 		Logger:    s.loggers.Logger(loggers.RemoteStorage),

@@ -55,6 +55,7 @@ const (
 	methodRead
 	methodFence
 	methodRoll
+	methodReferences
 )
 
 // message is the payload of extension.DisklessTag in a request. It is binary, because it crosses zones for each batch.
@@ -67,13 +68,18 @@ type message struct {
 	// candidates and metadataOffset are the arguments of handleFence.
 	candidates     segment.ObjectSet
 	metadataOffset kafka.Offset
+	// partition and from are the arguments of handleReferences.
+	partition target
+	from      kafka.Offset
 }
 
-// reply is the payload of extension.DisklessTag in a response. Each method sets at most one field.
+// reply is the payload of extension.DisklessTag in a response.
 type reply struct {
 	results    []result
 	data       []byte
 	referenced segment.ObjectSet
+	// logEndOffset is set together with data by handleReferences.
+	logEndOffset kafka.Offset
 }
 
 // target identifies a partition and its leader.
@@ -127,6 +133,8 @@ func (s *Service) Handle(ctx context.Context, payload []byte) (_ []byte, err err
 		r.referenced, err = s.handleFence(ctx, m.candidates, m.metadataOffset)
 	case methodRoll:
 		s.handleRolls(m.rolls)
+	case methodReferences:
+		r, err = s.handleReferences(m.partition, m.from)
 	}
 	if err != nil {
 		return nil, kafka.Errorf(kerr.KafkaStorageError, "%v", err)
@@ -202,6 +210,9 @@ func (m *message) code(c *flex.Codec) {
 			r.target.code(c)
 			c.Int64((*int64)(&r.end))
 		})
+	case methodReferences:
+		m.partition.code(c)
+		c.Int64((*int64)(&m.from))
 	default:
 		c.Fail(fmt.Errorf("the method %d is unknown", m.method))
 	}
@@ -235,7 +246,7 @@ func (r *reply) code(c *flex.Codec) {
 	flex.Array(c, &r.results, 30, func(r *result) { r.code(c) })
 	c.Bytes(&r.data)
 	codeObjects(c, &r.referenced)
-	c.Tags()
+	c.Tags(flex.Tagged(0, r.logEndOffset != 0, func() { c.Int64((*int64)(&r.logEndOffset)) }))
 }
 
 func (r *result) code(c *flex.Codec) {

@@ -38,11 +38,12 @@ func FuzzCalls(f *testing.F) {
 			ProducerID: 1, ProducerEpoch: 2, BaseSequence: 3, SupportsEpochBump: true,
 		}}}},
 		{method: methodFence, candidates: set, metadataOffset: 8},
+		{method: methodReferences, partition: target{kafka.UUID{1}, 2, 3}, from: 4},
 	} {
 		f.Add(roundTrip(f, m, new(message)))
 	}
 	results := []result{{epoch: 1, guard: 2}, {err: kafka.Errorf(kerr.InvalidTxnState, "why")}}
-	f.Add(roundTrip(f, &reply{results, []byte("data"), set}, new(reply)))
+	f.Add(roundTrip(f, &reply{results, []byte("data"), set, 9}, new(reply)))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		for _, pair := range [][2]payload{{new(message), new(message)}, {new(reply), new(reply)}} {
 			decoder := flex.Decoder(data)

@@ -38,6 +38,8 @@ const (
 // checkState holds the findings of reads and checks. It is guarded by Manager.mu.
 type checkState struct {
 	damaged map[kafka.UUID]damage
+	// damagedObjects holds the damage that checks have found in the objects of diskless topics.
+	damagedObjects []storetag.Damage
 	// last is the running or the last check, or nil.
 	last *storetag.CheckStatus
 	// due is the time of the next periodic check, or zero if it has not been scheduled.
@@ -95,7 +97,7 @@ func (m *Manager) recordDamage(id remotemeta.Partition, s *remotemeta.Segment, e
 func (m *Manager) checkResults() ([]storetag.Damage, *storetag.CheckStatus) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	all := []storetag.Damage{}
+	all := append([]storetag.Damage{}, m.checks.damagedObjects...)
 	for id, d := range m.checks.damaged {
 		if d.inRestorePoint || m.isLive(d.id, id) {
 			all = append(all, d.Damage)
@@ -103,7 +105,7 @@ func (m *Manager) checkResults() ([]storetag.Damage, *storetag.CheckStatus) {
 			delete(m.checks.damaged, id)
 		}
 	}
-	sorts.SortFunc(all, func(a, b storetag.Damage) int { return cmp.Compare(a.Key, b.Key) })
+	sorts.SortStableFunc(all, func(a, b storetag.Damage) int { return cmp.Compare(a.Key, b.Key) })
 	if m.checks.last == nil {
 		return all, nil
 	}
@@ -247,7 +249,45 @@ func (c *check) run(ctx context.Context) error {
 			return err
 		}
 	}
-	return nil
+	return c.checkDiskless(ctx)
+}
+
+// ObjectCheck holds the arguments of Options.CheckObjects.
+type ObjectCheck struct {
+	// Verify makes the check download the objects. It always verifies those whose keys are in Suspects.
+	Verify   bool
+	Suspects map[string]bool
+	// Report is called for each damaged batch. An error ends the check.
+	Report func(storetag.Damage) error
+}
+
+// checkDiskless checks the objects of diskless topics. Only a complete check replaces the earlier findings.
+func (c *check) checkDiskless(ctx context.Context) error {
+	var found []storetag.Damage
+	args := ObjectCheck{Verify: c.status.Verify, Suspects: map[string]bool{}, Report: func(d storetag.Damage) error {
+		found = append(found, d)
+		if len(found) >= maxDamaged {
+			return errors.New("too many diskless records are damaged to list them all")
+		}
+		return nil
+	}}
+	earlier := c.checks.damagedObjects // Only the running check changes it.
+	for _, d := range earlier {
+		args.Suspects[d.Key] = true
+	}
+	checked, err := c.opts.CheckObjects(ctx, args)
+	if len(found) > 0 {
+		c.opts.Logger.Error("Objects of diskless topics are missing or damaged", "batches", len(found),
+			"first", found[0].Key, "hint", "'moldau store status' lists their offsets")
+	}
+	for _, d := range earlier {
+		isSame := func(other storetag.Damage) bool { return other.IsSame(d) }
+		if err != nil && len(found) < maxDamaged && !slices.ContainsFunc(found, isSame) {
+			found = append(found, d)
+		}
+	}
+	c.update(func(s *storetag.CheckStatus) { s.DisklessObjects, c.checks.damagedObjects = checked, found })
+	return err
 }
 
 // readMetadata adds all segments to c.known, and returns those that must be intact.

@@ -73,6 +73,9 @@ type Options struct {
 	Kept func(context.Context) (func(remotemeta.Partition, *remotemeta.Segment) bool, error)
 	// Referenced, if not nil, calls each for the segments of all restore points.
 	Referenced func(ctx context.Context, each func(remotemeta.Partition, *remotemeta.Segment)) error
+	// CheckObjects checks the objects that diskless topics refer to, and returns their number. An error means that the
+	// check is incomplete.
+	CheckObjects func(context.Context, ObjectCheck) (int, error)
 	// Restoring, if not nil, reports whether the cluster is being restored from the store. Meanwhile the store may
 	// belong to another cluster, and the metadata may list topics that do not exist yet.
 	Restoring func() bool

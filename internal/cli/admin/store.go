@@ -293,6 +293,9 @@ func (s *session) writeStoreCheck(c *admin.StoreCheck) error {
 	facts := cmdline.NewFacts(s.env)
 	facts.Add("Objects", human.Number(int64(c.Objects)))
 	facts.Add("Segments", human.Number(int64(c.Checked)))
+	if c.DisklessObjects > 0 {
+		facts.Add("Diskless", human.Count(c.DisklessObjects, "object"))
+	}
 	facts.Add("Damaged", len(c.Damaged))
 	facts.Add("Orphans", fmt.Sprintf("%d (%s)", c.Orphans, human.Bytes(c.OrphanBytes)))
 	if c.DeleteOrphans {

@@ -140,7 +140,7 @@ func (s *StoreStatus) normalize() {
 	})
 	s.Topics = storetag.Merge(append(s.Topics, storetag.Summarize(s.Partitions)...))
 	sorts.SortStableFunc(s.Damaged, func(a, b storetag.Damage) int { return cmp.Compare(a.Key, b.Key) })
-	s.Damaged = nonNil(slices.CompactFunc(s.Damaged, func(a, b storetag.Damage) bool { return a.Key == b.Key }))
+	s.Damaged = nonNil(slices.CompactFunc(s.Damaged, storetag.Damage.IsSame))
 }
 
 // StoreCheck is the result of CheckStore.

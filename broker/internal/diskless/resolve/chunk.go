@@ -169,7 +169,7 @@ func (c *Cache) resolve(ctx context.Context, ch chunk, use func([]record.Batch) 
 // objectError describes the failure to resolve a reference.
 func objectError(reference record.Batch, err error) error {
 	key := objects.Key(reference.Location().Object)
-	if isDamage(err) || errors.Is(err, fs.ErrNotExist) {
+	if IsDamage(err) || errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("the object %s is missing or damaged: %w; run 'moldau backup create', which saves the "+
 			"records if the leader has them cached; otherwise put the object back, or give up all records below "+
 			"offset %d with 'moldau topics delete-records'", key, err, reference.NextOffset())
@@ -177,7 +177,8 @@ func objectError(reference record.Batch, err error) error {
 	return fmt.Errorf("read the object %s: %w", key, err)
 }
 
-func isDamage(err error) bool {
+// IsDamage reports whether err means that an object exists, but does not have the batch that a reference stands for.
+func IsDamage(err error) bool {
 	_, isCorrupt := errors.AsType[*record.CorruptError](err)
 	return isCorrupt || errors.Is(err, objects.ErrTruncated)
 }

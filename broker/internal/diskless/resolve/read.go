@@ -30,7 +30,7 @@ type failure struct {
 
 // clientError converts a failure to resolve references. It omits the details, which name the store.
 func clientError(r *replica.Replica, err error) error {
-	if isDamage(err) {
+	if IsDamage(err) {
 		return kafka.Errorf(kerr.CorruptMessage, "diskless records of %v are damaged: run 'moldau store status'",
 			r.TopicPartition())
 	}

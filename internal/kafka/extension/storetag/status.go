@@ -60,15 +60,21 @@ type PartitionStatus struct {
 	Error string `json:"error,omitempty"`
 }
 
-// Damage describes a remote segment whose objects are missing or corrupt.
+// Damage describes a remote segment, or a batch of a diskless topic, whose objects are missing or corrupt.
 type Damage struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
-	// StartOffset and EndOffset are the offsets of the segment, with EndOffset exclusive.
+	// StartOffset and EndOffset are the offsets of the segment or batch, with EndOffset exclusive.
 	StartOffset int64  `json:"startOffset"`
 	EndOffset   int64  `json:"endOffset"`
 	Key         string `json:"key"`
 	Reason      string `json:"reason"`
+}
+
+// IsSame reports whether two findings concern the same records in the same object.
+func (d Damage) IsSame(other Damage) bool {
+	other.Reason = d.Reason
+	return d == other
 }
 
 // StartCheck makes a broker compare the whole store with the metadata, in the background. Status reports the progress
@@ -96,6 +102,8 @@ type CheckStatus struct {
 	// Checked of Segments remote segments have been checked.
 	Segments int `json:"segments"`
 	Checked  int `json:"checked"`
+	// DisklessObjects is the number of checked objects that diskless topics refer to.
+	DisklessObjects int `json:"disklessObjects"`
 	// Orphans and OrphanBytes count the segment objects that neither the metadata nor a restore point refers to.
 	// OrphanKeys names the first 100 of them, and DeletedOrphans counts those that the check has deleted.
 	Orphans        int      `json:"orphans"`
