@@ -240,6 +240,18 @@ func TestJournalReportsWhatIsMissing(t *testing.T) {
 		"gap-0: offsets 1 to 2, because the journal", "lost-0: offsets 1 to 2, because the object", "new: the topic")
 }
 
+func TestJournalReportNamesALeaderThatHasWrittenNothing(t *testing.T) {
+	t.Parallel()
+	store := memstore.New()
+	failCreates(store, journal.Prefix)
+	startJournaledNode(t, store, "orders").stop()
+	store.Put(journal.Prefix+"other", (&journal.Object{Broker: 2}).Encode())
+	got := startBackupNode(t, store, drillSettings...).shared.restored.Journal.LastWrites
+	if !slices.Equal(got, []string{"broker 1 before the point"}) {
+		t.Errorf("the journal ends with %q", got)
+	}
+}
+
 func TestJournalReplaysTransactionsAndDeletions(t *testing.T) {
 	t.Parallel()
 	store := memstore.New()

@@ -18,6 +18,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
+	"moldau.dev/moldau/internal/kafka/extension/storetag"
 )
 
 // TestDashboardAndAlertsUseMetricsThatExist checks that a node with some traffic exports every metric and label that
@@ -26,6 +27,7 @@ func TestDashboardAndAlertsUseMetricsThatExist(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, newTestCA(t).settings("listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SSL",
 		"moldau.store.url="+t.TempDir(), "remote.log.manager.task.interval.ms=20",
+		"moldau.diskless.cleanup.interval.ms=20",
 		"share.coordinator.state.topic.num.partitions=1",
 		"group.share.heartbeat.interval.ms=100", "group.share.min.heartbeat.interval.ms=100",
 		"rlmm.config.remote.log.metadata.topic.num.partitions=1")...)
@@ -44,6 +46,8 @@ func TestDashboardAndAlertsUseMetricsThatExist(t *testing.T) {
 	must.OK(t, n.client(kgo.ShareGroup("workers"), kgo.ConsumeTopics("events")).PollFetches(t.Context()).Err())
 	c := n.rawWithTopicNames()
 	sendRequest[*kmsg.FetchResponse](c, fetchRequest("nowhere", 0))
+	n.checkStore(storetag.CheckArgs{})
+	must.Eventually(t, "the cleanup has run", func() bool { return n.broker.diskless.Status().Cleanup != nil })
 	known := seriesOf(n.scrape())
 	addMirrorSeries(t, known, n.Addr("PLAINTEXT").String())
 	for what, exprs := range map[string][]string{

@@ -39,6 +39,14 @@ func TestMetricsAndTrafficCountTheRecordsOfDisklessTopics(t *testing.T) {
 			t.Errorf("%s bytes: got %v, want at least %d", name, got, clicks.BytesIn)
 		}
 	}
+	for _, name := range []string{
+		"moldau_diskless_journal_lag_seconds", "moldau_diskless_objects", "moldau_store_orphan_objects",
+		"moldau_backup_uncovered_topics",
+	} {
+		if s.has(name) {
+			t.Errorf("%s is exported, although its value is unknown", name)
+		}
+	}
 	times := s.families["moldau_diskless_upload_duration_seconds"].GetMetric()[0].GetHistogram()
 	if times.GetSampleCount() == 0 || times.GetBucket()[0].GetUpperBound() != 0.0001 {
 		t.Errorf("the upload times are missing or not in seconds: %v", times)

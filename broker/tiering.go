@@ -250,18 +250,26 @@ func (b *brokerServer) currentImage(ctx context.Context) (*metadata.Image, error
 
 // storeCalls returns the handlers of the calls about tiered storage and Iceberg tables.
 func (b *brokerServer) storeCalls() []cluster.StoreCall {
-	status := func(_ context.Context, rc *request.Context, args storetag.StatusArgs) (storetag.BrokerStatus, error) {
+	status := func(ctx context.Context, rc *request.Context, args storetag.StatusArgs) (storetag.BrokerStatus, error) {
 		if b.tier == nil {
 			return storetag.BrokerStatus{}, nil
 		}
 		visible := map[string]bool{}
-		result := b.tier.Status(func(topic string) bool {
+		isVisible := func(topic string) bool {
 			if _, known := visible[topic]; !known {
 				visible[topic] = (len(args.Topics) == 0 || slices.Contains(args.Topics, topic)) &&
 					rc.Allows(kmsg.ACLOperationDescribe, request.Topic(topic))
 			}
 			return visible[topic]
-		})
+		}
+		rc.Wait(func() { b.tier.SyncLeaders(ctx) })
+		result := b.tier.Status(isVisible)
+		result.TieredTopics = map[string]int{}
+		for t := range b.meta.metadata.Image().Topics() {
+			if b.shared.settings.Topic(t.Name).Tier.Enabled && isVisible(t.Name) {
+				result.TieredTopics[t.Name] = t.NumPartitions()
+			}
+		}
 		result.Diskless = new(b.diskless.Status())
 		if args.Summarize {
 			result.Topics, result.Partitions = storetag.Summarize(result.Partitions), nil

@@ -4,10 +4,13 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/verdict"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka"
@@ -31,7 +34,8 @@ func TestStatusAndMetricsDescribeTheTier(t *testing.T) {
 		t.Fatal(err)
 	}
 	client := admin.New(n.client(), admin.Options{})
-	if check, err := client.CheckStore(t.Context(), storetag.CheckArgs{}); err != nil || len(check.Damaged) != 1 {
+	if check, err := client.CheckStore(t.Context(), storetag.CheckArgs{}); err != nil || len(check.Damaged) != 1 ||
+		check.Verdict.Result != verdict.Disproven {
 		t.Errorf("the check has returned %+v and %v", check, err)
 	}
 	status, err := client.StoreStatus(t.Context(), nil)
@@ -91,4 +95,74 @@ func TestStoreStatusIsPartialWithBrokerThatIsDown(t *testing.T) {
 		status, err := client.StoreStatus(t.Context(), nil)
 		return (err == nil || errors.Is(err, admin.ErrPartial)) && len(status.Brokers) == 2
 	})
+}
+
+func TestPartitionWithoutLeaderMakesTheStatusAndTheCheckUnknown(t *testing.T) {
+	testZoned(t, "ab", func(t *testing.T, c *zonedCluster) {
+		c.place([]int32{1}, []int32{2})
+		client := admin.New(c.client(), admin.Options{})
+		wantUnknown := func(partitions int, want verdict.Result) {
+			t.Helper()
+			status, err := client.StoreStatus(t.Context(), nil)
+			if got := status.Topics[0]; got.Partitions != 2 || got.UnknownPartitions != partitions ||
+				errors.Is(err, admin.ErrPartial) != (partitions > 0) {
+				t.Errorf("the status is %+v with the error %v", got, err)
+			}
+			if got := must.Get(client.CheckStore(t.Context(), storetag.CheckArgs{}))(t).Verdict; got.Result != want {
+				t.Errorf("the verdict is %+v, want %v", got, want)
+			}
+		}
+		wantUnknown(0, verdict.Proven)
+		c.nodes[1].stop()
+		time.Sleep(time.Minute)
+		wantUnknown(1, verdict.Unknown)
+	}, "rlmm.config.remote.log.metadata.topic.replication.factor=1")
+}
+
+func failOpens(store *memstore.Store, prefix string) {
+	store.SetFaults(memstore.Faults{Inject: func(op memstore.Op) memstore.Fault {
+		if op.Kind == memstore.Open && strings.HasPrefix(op.Key, prefix) {
+			return memstore.FailBefore
+		}
+		return memstore.None
+	}})
+}
+
+func TestExpiredPointIsKeptWhileTheOwnerIsUnknown(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		store := memstore.New()
+		n := newVirtualTieredNode(t, store, "moldau.backup.retention.ms=60000")
+		n.start()
+		createBackup(t, n.client())
+		time.Sleep(time.Second)
+		createBackup(t, n.client())
+		failOpens(store, "_moldau/owners/")
+		time.Sleep(150 * time.Second)
+		if got := len(n.broker.restorePoints.Points()); got != 2 {
+			t.Errorf("%d of 2 points remain", got)
+		}
+		store.SetFaults(memstore.Faults{})
+		time.Sleep(70 * time.Second)
+		if got := len(n.broker.restorePoints.Points()); got != 1 {
+			t.Errorf("%d points remain, want 1", got)
+		}
+	})
+}
+
+func TestDrillReportsAStoreThatFails(t *testing.T) {
+	t.Parallel()
+	store := memstore.New()
+	createBackup(t, startBackupNode(t, store).client())
+	drill := startBackupNode(t, store, drillSettings...)
+	failOpens(store, "")
+	_ = drill.broker.tier.CheckOwner(t.Context()) // The broker repeats this check every few seconds.
+	if drill.storeStatus().Error == "" {
+		t.Error("the status has no error")
+	}
+	// A broker that joins at the end of a restore has not read the point yet.
+	r := must.Get(drill.broker.backups.Load().Restore(t.Context(), func(string) {}))(t)
+	if r == nil || r.Unknown == "" {
+		t.Errorf("the report of the restore is %+v", r)
+	}
 }

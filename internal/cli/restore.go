@@ -115,6 +115,10 @@ func printRestored(env *cmdline.Env, r *restorepoint.Report) error {
 	if err := env.Printf("The restore is %s.\n", env.Good("complete")); err != nil {
 		return err
 	}
+	if r.Unknown != "" {
+		return env.Printf("It is %s what the point %s covers and lacks, so read the log of another broker: %s\n",
+			env.Warn("unknown"), r.Point.ID, r.Unknown)
+	}
 	facts := admin.RestorePointFacts(env, &r.Point)
 	for _, fact := range journalFacts(env, r) {
 		facts.Add(fact[0], fact[1])

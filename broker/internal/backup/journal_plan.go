@@ -312,7 +312,22 @@ func (p *planner) finish() *journalPlan {
 	for _, writer := range sorts.SortedKeys(p.lastWrites) {
 		p.report.LastWrites = append(p.report.LastWrites, writer+" at "+human.Timestamp(p.lastWrites[writer]))
 	}
+	p.reportSilentLeaders()
 	return p.journalPlan
+}
+
+// reportSilentLeaders names the leaders of diskless partitions of which the journal has nothing. Such a broker was
+// either idle or unable to write the journal.
+func (p *planner) reportSilentLeaders() {
+	silent := map[string]bool{}
+	for id := range p.point.disklessTopics(p.config) {
+		for _, partition := range p.point.image.TopicByID(id).Partitions() {
+			if writer := fmt.Sprint("broker ", partition.Leader); p.lastWrites[writer] == 0 {
+				silent[writer+" before the point"] = true
+			}
+		}
+	}
+	p.report.LastWrites = append(p.report.LastWrites, sorts.SortedKeys(silent)...)
 }
 
 func (p *planner) planTopic(t *metadata.Topic) {

@@ -20,6 +20,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/extension"
+	"moldau.dev/moldau/internal/kafka/extension/storetag"
 	"moldau.dev/moldau/internal/objstore/restorepoint"
 )
 
@@ -466,13 +467,13 @@ func (r restorer) commit(ctx context.Context, next metadata.Restore, records []m
 	return err
 }
 
-// finish logs and returns the report of a complete restore. It returns nil if the point cannot be read.
+// finish logs and returns the report of a complete restore.
 func (r restorer) finish(ctx context.Context, image *metadata.Image) *restorepoint.Report {
 	id, log := image.Restore().Point, r.opts.Logger
 	c, err := r.read(ctx, id)
 	if err != nil {
 		log.Warn("The restore is complete, but its restore point cannot be described", "point", id, "error", err)
-		return nil
+		return &restorepoint.Report{Point: storetag.RestorePoint{ID: id}, Unknown: err.Error()}
 	}
 	r.restoring.content.Store(nil)
 	report := c.report(image)

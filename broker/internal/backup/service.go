@@ -190,6 +190,10 @@ func (s *Service) maintain(ctx context.Context, quietSince time.Time) (wait time
 
 func (s *Service) deleteExpired(ctx context.Context, retention time.Duration) {
 	expired := s.opts.Catalog.Expired(time.Now(), retention)
+	// Another cluster may be restoring one of these points, unless this one still owns the store.
+	if len(expired) == 0 || s.opts.Tier.ConfirmOwner(ctx) != nil {
+		return
+	}
 	for _, id := range expired {
 		if err := s.opts.Catalog.Delete(ctx, id); err != nil {
 			if ctx.Err() == nil {
@@ -199,9 +203,7 @@ func (s *Service) deleteExpired(ctx context.Context, retention time.Duration) {
 		}
 		s.opts.Logger.Info("Deleted an expired restore point", "point", id)
 	}
-	if len(expired) > 0 {
-		_ = s.opts.Catalog.Refresh(ctx) // After a failure, the segments of these points are kept a minute longer.
-	}
+	_ = s.opts.Catalog.Refresh(ctx) // After a failure, the segments of these points are kept a minute longer.
 }
 
 // Start implements storetag.StartBackup.

@@ -6,6 +6,8 @@ import "moldau.dev/moldau/broker/internal/backup"
 func writeBackups(e *exposition, s backup.Stats) {
 	e.writeSingle(backupNewest, float64(max(s.Newest.Unix(), 0)))
 	e.writeSingle(backupInterval, s.Interval.Seconds())
-	e.writeSingle(backupUncoveredTopics, float64(s.UncoveredTopics))
+	if !s.Newest.IsZero() {
+		e.writeSingle(backupUncoveredTopics, float64(s.UncoveredTopics))
+	}
 	e.writeSingle(backupFailures, float64(s.Failures))
 }

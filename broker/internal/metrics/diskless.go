@@ -37,10 +37,15 @@ func writeDiskless(e *exposition, source *diskless.Service, backups *backup.Serv
 	e.writeSingle(disklessDownloads, float64(s.Downloads))
 	e.writeSingle(disklessDownloadErrors, float64(s.DownloadErrors))
 	e.writeSingle(disklessDownloadBytes, float64(s.DownloadBytes))
-	e.writeSingle(disklessJournalLag, float64(s.JournalLagMs)/1000)
-	e.writeSingle(disklessObjects, float64(cleanup.Objects))
-	e.writeSingle(disklessObjectBytes, float64(cleanup.Bytes))
-	e.writeSingle(disklessOldestObject, float64(max(cleanup.Oldest.Unix(), 0)))
+	if s.HasJournalLag() {
+		e.writeSingle(disklessJournalLag, float64(s.JournalLagMs)/1000)
+	}
+	// A cleanup that fails without having seen an object may never have listed the store.
+	if s.Cleanup != nil && (cleanup.Objects > 0 || cleanup.Error == "") {
+		e.writeSingle(disklessObjects, float64(cleanup.Objects))
+		e.writeSingle(disklessObjectBytes, float64(cleanup.Bytes))
+		e.writeSingle(disklessOldestObject, float64(max(cleanup.Oldest.Unix(), 0)))
+	}
 	e.writeSingle(disklessDeletedObjects, float64(cleanup.Deleted))
 }
 

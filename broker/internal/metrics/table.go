@@ -846,11 +846,12 @@ var metrics = [numMetrics]metric{
 	},
 	storeDamagedSegments: {
 		"moldau_store_damaged_segments", nil, gauge,
-		"Remote segments that this broker has found missing or corrupt.",
+		"Remote segments and diskless batches that this broker has found missing or corrupt.",
 	},
 	storeOrphans: {
 		"moldau_store_orphan_objects", nil, gauge,
-		"Objects without a segment that this broker's last check has found and not deleted.",
+		"Objects without a segment that this broker's last check has found and not deleted. It is absent unless " +
+			"that check was complete.",
 	},
 
 	disklessPartitions: {
@@ -928,7 +929,7 @@ var metrics = [numMetrics]metric{
 	},
 	disklessObjects: {
 		"moldau_diskless_objects", nil, gauge,
-		"Objects that remained after the last cleanup. It is 0 except on the broker that runs the cleanup.",
+		"Objects that remained after the last cleanup. Only the broker that runs the cleanup exports it.",
 	},
 	disklessObjectBytes: {
 		"moldau_diskless_object_bytes", nil, gauge,
@@ -951,7 +952,8 @@ var metrics = [numMetrics]metric{
 		"moldau_backup_interval_seconds", nil, gauge, "Time between automatic restore points, or 0 if they are off.",
 	},
 	backupUncoveredTopics: {
-		"moldau_backup_uncovered_topics", nil, gauge, "Topics whose records are not in the newest restore point.",
+		"moldau_backup_uncovered_topics", nil, gauge,
+		"Topics whose records are not in the newest restore point. It is absent if the broker knows no point.",
 	},
 	backupFailures: {"moldau_backup_failures_total", nil, counter, "Backups that this broker has led and that failed."},
 

@@ -63,11 +63,9 @@ func writeTier(e *exposition, tier *tiering.Manager, replicas *replica.Manager, 
 	e.writeSingle(storeCacheBytes, float64(status.CacheBytes))
 	e.writeSingle(storeCacheLimitBytes, float64(status.CacheLimitBytes))
 	e.writeSingle(storeDamagedSegments, float64(len(status.Damaged)))
-	orphans := 0
-	if c := status.Check; c != nil {
-		orphans = c.Orphans - c.DeletedOrphans
+	if c := status.Check; c.IsComplete() {
+		e.writeSingle(storeOrphans, float64(c.Orphans-c.DeletedOrphans))
 	}
-	e.writeSingle(storeOrphans, float64(orphans))
 }
 
 func writeTieredTopics(e *exposition, topics []storetag.TopicStatus, limit int) {
@@ -79,7 +77,9 @@ func writeTieredTopics(e *exposition, topics []storetag.TopicStatus, limit int) 
 		e.begin(m.id)
 		e.sample(m.of(&total))
 		for i := range min(len(topics), limit) {
-			e.sample(m.of(&topics[i].Usage), topics[i].Topic)
+			if topics[i].UnknownPartitions == 0 {
+				e.sample(m.of(&topics[i].Usage), topics[i].Topic)
+			}
 		}
 	}
 }

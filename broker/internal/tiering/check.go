@@ -16,16 +16,21 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
 	"moldau.dev/moldau/broker/internal/tiering/remoteread"
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/sorts"
+	"moldau.dev/moldau/internal/base/verdict"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 	"moldau.dev/moldau/internal/lake/source"
 	"moldau.dev/moldau/internal/objstore"
+	"moldau.dev/moldau/internal/objstore/restorepoint"
 )
 
 const (
 	// checkInterval is the time between the checks that the cluster starts by itself. They delete nothing.
 	checkInterval = 24 * time.Hour
+	// checkRetryDelay replaces checkInterval after an incomplete check.
+	checkRetryDelay = time.Hour
 	// minOrphanAge is the age from which an orphan may be deleted, unless it is older than the cluster's restore.
 	minOrphanAge = 24 * time.Hour
 	// maxDamaged and maxOrphanKeys limit the findings that a broker remembers.
@@ -175,10 +180,18 @@ func (c *check) update(change func(*storetag.CheckStatus)) {
 }
 
 func (c *check) finish(err error) {
+	damaged, _ := c.checkResults()
 	c.update(func(s *storetag.CheckStatus) {
-		s.Finished = time.Now()
+		s.Finished, s.Verdict = time.Now(), verdict.Prove(s.Started)
 		if err != nil {
-			s.Error = err.Error()
+			s.Error, s.Verdict = err.Error(), verdict.Unknownf("%v", err)
+			c.checks.due = s.Finished.Add(checkRetryDelay)
+		}
+		if len(damaged) > 0 {
+			s.Verdict = verdict.Disprove(s.Finished, "the store has %s",
+				human.Count(len(damaged), "damaged offset range"))
+		} else if errors.Is(err, restorepoint.ErrDamaged) {
+			s.Verdict = verdict.Disprove(s.Finished, "%v", err)
 		}
 		if err != nil && c.ctx.Err() == nil {
 			c.opts.Logger.Warn("The check of the object store has failed", "error", err,
@@ -365,8 +378,7 @@ func (c *check) checkOrphan(ctx context.Context, object objstore.Object) error {
 			s.OrphanKeys = append(s.OrphanKeys, object.Key)
 		}
 	})
-	isOldEnough := time.Since(object.Modified) >= minOrphanAge || object.Modified.Before(c.restoredAt())
-	if !c.status.DeleteOrphans || !isOldEnough {
+	if !c.status.DeleteOrphans || !isOldOrphan(object.Modified, c.restoredAt()) {
 		return nil
 	}
 	if err := c.ConfirmOwner(ctx); err != nil {
@@ -377,4 +389,9 @@ func (c *check) checkOrphan(ctx context.Context, object objstore.Object) error {
 	}
 	c.update(func(s *storetag.CheckStatus) { s.DeletedOrphans++ })
 	return nil
+}
+
+// isOldOrphan reports whether an orphan is old enough to be deleted. modified is zero if the listing has no time.
+func isOldOrphan(modified, restoredAt time.Time) bool {
+	return !modified.IsZero() && (time.Since(modified) >= minOrphanAge || modified.Before(restoredAt))
 }

@@ -1,6 +1,7 @@
 package tiering
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -30,6 +31,21 @@ func (m *Manager) Status(visible func(topic string) bool) storetag.BrokerStatus 
 	status.Damaged, status.Check = m.checkResults()
 	status.Damaged = slices.DeleteFunc(status.Damaged, func(d storetag.Damage) bool { return !visible(d.Topic) })
 	return status
+}
+
+// syncTimeout limits the wait in SyncLeaders.
+const syncTimeout = 3 * time.Second
+
+// SyncLeaders waits briefly until this broker knows the remote segments of the partitions that it leads. Status would
+// otherwise report a new leader's partition as unknown.
+func (m *Manager) SyncLeaders(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
+	defer cancel()
+	for _, r := range m.opts.Replicas.Replicas() {
+		if _, _, isLeader := r.Leadership(); isLeader && r.Log().Offline() == nil && m.manages(r) {
+			_ = m.partitionOf(r).currentTerm().sync(ctx) // Status shows a failure.
+		}
+	}
 }
 
 // PartitionStatus describes a partition. It returns false unless the partition is tiered and this broker leads it.
@@ -74,9 +90,13 @@ func (t *term) status() storetag.PartitionStatus {
 			status.Error = err.Error()
 		}
 	}
+	if !t.synced.Load() || t.replica.AwaitsRecovery() {
+		status.UnknownPartitions = 1
+	}
 	began := time.Now()
 	s, err := t.state()
 	if err != nil {
+		status.UnknownPartitions = 1
 		status.Error = err.Error()
 		return status
 	}

@@ -51,7 +51,11 @@ Clients keep working. The backup continues if this command is interrupted.`,
 				return err
 			}
 			// The point exists even if a broker does not respond now, so use the status of the other brokers.
-			store, _ := s.admin.StoreStatus(ctx, nil)
+			store, err := s.admin.StoreStatus(ctx, nil)
+			if err != nil {
+				s.env.Warning("the restore point exists, but it is unknown whether the store has damaged segments: " +
+					"run 'moldau store status'")
+			}
 			if warning := damageWarning(point.Covered, store.Damaged); warning != "" {
 				s.env.Warning(warning)
 			}

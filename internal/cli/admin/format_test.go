@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/verdict"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
@@ -107,5 +109,28 @@ func TestStoreStatusNamesTheCommandThatDeletesOrphans(t *testing.T) {
 	check.DeletedOrphans = 3
 	if got := storeNotes(status); len(got) > 0 {
 		t.Errorf("got the notes %q although all orphans are deleted", got)
+	}
+}
+
+func TestStoreCommandsShowNoZeroWithoutEvidence(t *testing.T) {
+	var out strings.Builder
+	s := &session{commandGroup: &commandGroup{env: cmdline.NewEnv(nil, &out, &out)}}
+	check := &admin.StoreCheck{CheckStatus: storetag.CheckStatus{Error: "denied", Verdict: verdict.Unknownf("denied")}}
+	must.OK(t, s.writeStoreCheck(check))
+	topics := []storetag.TopicStatus{{Topic: "orders", Usage: storetag.Usage{UnknownPartitions: 1}}}
+	must.OK(t, s.tieredTopicsTable(topics).Write())
+	if got := strings.Count(out.String(), "unknown"); got != 7 || strings.Contains(out.String(), "0 B") {
+		t.Errorf("got:\n%s", &out)
+	}
+	notes := storeNotes(&admin.StoreStatus{Brokers: []admin.BrokerStore{{Check: &check.CheckStatus}}})
+	if len(notes) != 1 || !strings.Contains(notes[0], "incomplete") {
+		t.Errorf("got the notes %q", notes)
+	}
+	// The list of damage is empty if the user may not describe the damaged topics.
+	for result, want := range map[verdict.Result]int{verdict.Proven: 0, verdict.Disproven: 1, verdict.Unknown: 4} {
+		check.Verdict.Result = result
+		if got := cmdline.ExitCode(s.concludeStoreCheck(check)); got != want {
+			t.Errorf("a check that is %v exits with %d, want %d", result, got, want)
+		}
 	}
 }

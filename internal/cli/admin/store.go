@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/verdict"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/client/admin"
@@ -42,7 +43,8 @@ and the sizes of each tiered topic. With topics, it shows their partitions inste
 LOCAL is the size on the leader's disk, and REMOTE the size in the store. A record can be
 in both. COPY-LAG is the size of the closed segments that are not uploaded yet, and
 DELETE-LAG that of the remote segments that await deletion. Offsets below LOCAL-START are
-only in the store, and offsets from REMOTE-END on are only on disk.
+only in the store, and offsets from REMOTE-END on are only on disk. The sizes of a topic
+are unknown while one of its partitions has no leader, and the command then fails.
 
 With diskless topics, a second table shows each broker's work for them since its start.
 SAME-RACK is the part of the bytes whose producers have stated the broker's rack. A
@@ -161,6 +163,9 @@ func (s *session) tieredPartitionsTable(partitions []storetag.PartitionStatus) *
 		slices.Concat([]string{"~TOPIC", ">PARTITION", ">LOCAL-START", ">REMOTE-END"}, usageColumns(diskless))...)
 	for _, p := range partitions {
 		cells := []any{p.Topic, p.Partition, human.Number(p.LocalStartOffset), human.Number(p.RemoteEndOffset)}
+		if p.UnknownPartitions > 0 {
+			cells[2], cells[3] = "unknown", "unknown"
+		}
 		table.Row(append(cells, s.usageCells(p.Usage, diskless, p.CopyDisabled, p.Error)...)...)
 	}
 	return table
@@ -179,8 +184,13 @@ func (s *session) usageCells(u storetag.Usage, withDiskless, copyDisabled bool, 
 	state := s.env.Good("ok")
 	if failure != "" {
 		state = s.env.Bad("failing")
+	} else if u.UnknownPartitions > 0 {
+		state = s.env.Warn("unknown")
 	} else if copyDisabled {
 		state = s.env.Warn("uploads disabled")
+	}
+	if u.UnknownPartitions > 0 {
+		return append(slices.Repeat([]any{"unknown"}, len(usageColumns(withDiskless))-1), state)
 	}
 	cells := []any{
 		human.Bytes(u.LocalBytes), human.Bytes(u.RemoteBytes), human.Bytes(u.CopyLagBytes),
@@ -222,7 +232,11 @@ func storeNotes(status *admin.StoreStatus) []string {
 	if len(status.Brokers) == 0 {
 		return notes
 	}
-	if c := status.Brokers[0].Check; c != nil && c.Orphans > c.DeletedOrphans {
+	c := status.Brokers[0].Check
+	if c != nil && c.Error != "" {
+		notes = append(notes, "The last check is incomplete, so more may be damaged: "+c.Error)
+	}
+	if c != nil && c.Orphans > c.DeletedOrphans {
 		notes = append(notes, fmt.Sprintf("The last check has found %s: %s",
 			human.Count(c.Orphans-c.DeletedOrphans, "orphan"), deleteOrphansHint))
 	}
@@ -260,18 +274,19 @@ func (t *commandGroup) newStoreCheck() *cobra.Command {
 		Use:   "check",
 		Short: "Look for missing, corrupt and orphaned objects in the store",
 		Long: `Make a broker list the store and compare it with the remote segments of all topics and
-restore points. The brokers also do this by themselves once a day. An orphan is an object
-that no segment refers to. Only --verify finds corrupt objects.
+restore points, and with the references of diskless topics. The brokers also do this by
+themselves once a day. An orphan is an object that no segment refers to. Only --verify
+finds corrupt objects.
 
-Clients keep working. The check continues if this command is interrupted. The command
-fails if a segment is damaged.`,
+Clients keep working. The check continues if this command is interrupted. The exit code
+is 1 if an object is damaged. It is 4 if the check has found no damage, but is incomplete.`,
 		Example: `  moldau store check
   moldau store check --verify
   moldau store check --delete-orphans`,
 		Args: cmdline.Args(0, 0),
 		RunE: t.run(func(ctx context.Context, s *session, _ []string) error { return runStoreCheck(ctx, s, args) }),
 	}
-	cmd.Flags().BoolVar(&args.Verify, "verify", false, "download every segment and verify its checksums")
+	cmd.Flags().BoolVar(&args.Verify, "verify", false, "download the objects and verify their checksums")
 	cmd.Flags().BoolVar(&args.DeleteOrphans, "delete-orphans", false,
 		"delete the orphans that are older than a day or a restore")
 	return cmd
@@ -282,11 +297,27 @@ func runStoreCheck(ctx context.Context, s *session, args storetag.CheckArgs) err
 	if err != nil {
 		return err
 	}
-	if n := len(result.Damaged); n > 0 {
-		err = client.WithHint(fmt.Errorf("the store has %s", human.Count(n, "damaged segment")),
-			"restore the objects from a copy or an older version, and run 'moldau store check --verify'")
+	if err := s.out.Write(result, func() error { return s.writeStoreCheck(&result) }); err != nil {
+		return err
 	}
-	return cmp.Or(s.out.Write(result, func() error { return s.writeStoreCheck(&result) }), err)
+	return s.concludeStoreCheck(&result)
+}
+
+// concludeStoreCheck reports an incomplete check, and returns the error that determines the exit code.
+func (s *session) concludeStoreCheck(c *admin.StoreCheck) error {
+	if c.Verdict.Result == verdict.Unknown || c.Error != "" && c.Error != c.Verdict.Reason {
+		s.env.Report(client.WithHint(fmt.Errorf("the check is incomplete: %s", cmp.Or(c.Error, c.Verdict.Reason)),
+			"remove the cause, and run the check again"))
+	}
+	switch c.Verdict.Result {
+	case verdict.Proven:
+		return nil
+	case verdict.Disproven:
+		return client.WithHint(errors.New(c.Verdict.Reason),
+			"restore the objects from a copy or an older version, and run 'moldau store check --verify'")
+	default:
+		return cmdline.ErrIncomplete
+	}
 }
 
 func (s *session) writeStoreCheck(c *admin.StoreCheck) error {
@@ -296,8 +327,19 @@ func (s *session) writeStoreCheck(c *admin.StoreCheck) error {
 	if c.DisklessObjects > 0 {
 		facts.Add("Diskless", human.Count(c.DisklessObjects, "object"))
 	}
-	facts.Add("Damaged", len(c.Damaged))
-	facts.Add("Orphans", fmt.Sprintf("%d (%s)", c.Orphans, human.Bytes(c.OrphanBytes)))
+	damaged, orphans := fmt.Sprint(len(c.Damaged)), fmt.Sprintf("%d (%s)", c.Orphans, human.Bytes(c.OrphanBytes))
+	switch {
+	case len(c.Damaged) > 0:
+	case !c.Verdict.IsProven():
+		damaged = s.env.Warn("unknown")
+	case !c.Verify:
+		damaged = "none missing; only --verify finds corrupt objects"
+	}
+	if !c.IsComplete() && c.Orphans == 0 {
+		orphans = s.env.Warn("unknown")
+	}
+	facts.Add("Damaged", damaged)
+	facts.Add("Orphans", orphans)
 	if c.DeleteOrphans {
 		facts.Add("Deleted", c.DeletedOrphans)
 	}

@@ -23,8 +23,12 @@ func (s *session) disklessBrokersTable(brokers []admin.BrokerStore) *cmdline.Tab
 		if d.ProducedBytes > 0 {
 			sameRack = fmt.Sprintf("%d%%", 100*d.SameRackBytes/d.ProducedBytes)
 		}
+		journalLag := "unknown"
+		if d.HasJournalLag() {
+			journalLag = human.Duration(time.Duration(d.JournalLagMs/1000) * time.Second)
+		}
 		table.Row(b.Broker, s.disklessState(d), human.Bytes(d.BufferBytes), human.Bytes(d.CacheBytes), d.Uploads,
-			d.Downloads, sameRack, human.Duration(time.Duration(d.JournalLagMs/1000)*time.Second))
+			d.Downloads, sameRack, journalLag)
 	}
 	return table
 }

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -14,6 +14,7 @@ import (
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/base/sorts"
+	"moldau.dev/moldau/internal/base/verdict"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 )
@@ -24,7 +25,8 @@ type StoreStatus struct {
 	URL string `json:"url"`
 	// Brokers lists the brokers that have responded.
 	Brokers []BrokerStore `json:"brokers"`
-	// Topics sums up the partitions whose leaders have responded. Partitions is set only if topics were named.
+	// Topics sums up the partitions whose leaders have responded, and counts the others as unknown. Partitions is set
+	// only if topics were named.
 	Topics     []storetag.TopicStatus     `json:"topics"`
 	Partitions []storetag.PartitionStatus `json:"partitions,omitempty"`
 	// Damaged lists the remote segments that any broker has found damaged.
@@ -75,8 +77,8 @@ type StoreBackups struct {
 }
 
 // StoreStatus returns the state of the store and of the named topics, or of all tiered topics if there are none. It
-// requires the DESCRIBE permission on the cluster. Brokers that do not respond are partial failures. The error matches
-// storetag.ErrUnsupported if a broker runs Apache Kafka.
+// requires the DESCRIBE permission on the cluster. Brokers that do not respond and partitions whose state is unknown
+// are partial failures. The error matches storetag.ErrUnsupported if a broker runs Apache Kafka.
 func (cl *Client) StoreStatus(ctx context.Context, topics []string) (status StoreStatus, err error) {
 	defer convertError(&err)
 	if len(topics) > 0 {
@@ -98,9 +100,11 @@ func (cl *Client) StoreStatus(ctx context.Context, topics []string) (status Stor
 	}
 	wg.Wait()
 	var failed failures
+	tiered := map[string]int{}
 	for i, id := range ids {
 		if errs[i] == nil {
 			status.add(id, &results[i])
+			maps.Copy(tiered, results[i].TieredTopics)
 		}
 		failed.add(errs[i], "store of broker %d", id)
 	}
@@ -111,7 +115,29 @@ func (cl *Client) StoreStatus(ctx context.Context, topics []string) (status Stor
 		status.Backups = backups
 	}
 	status.normalize()
+	if unknown := status.addUnreported(tiered); unknown > 0 {
+		failed.add(withHint(errors.New("no leader knows the state"), "run 'moldau cluster health'"),
+			"%s of tiered topics", human.Count(unknown, "partition"))
+	}
 	return status, failed.partialError()
+}
+
+// addUnreported counts the partitions that no leader has reported as unknown, given the number of partitions of each
+// tiered topic. It returns the number of all unknown partitions.
+func (s *StoreStatus) addUnreported(tiered map[string]int) (unknown int) {
+	for _, t := range s.Topics {
+		tiered[t.Topic] -= t.Partitions
+		unknown += t.UnknownPartitions
+	}
+	for topic, n := range tiered {
+		if n > 0 {
+			usage := storetag.Usage{UnknownPartitions: n}
+			s.Topics = append(s.Topics, storetag.TopicStatus{Topic: topic, Partitions: n, Usage: usage})
+			unknown += n
+		}
+	}
+	s.Topics = storetag.Merge(s.Topics)
+	return unknown
 }
 
 func (cl *Client) readStoreBackups(ctx context.Context) StoreBackups {
@@ -153,7 +179,8 @@ type StoreCheck struct {
 }
 
 // CheckStore compares the store with the metadata of the remote segments, and waits for the result. The check continues
-// if ctx ends. It requires the ALTER and DESCRIBE permissions on the cluster. Damage is not an error.
+// if ctx ends. It requires the ALTER and DESCRIBE permissions on the cluster. Damage and an incomplete check are
+// not errors, so the caller must look at the Verdict.
 func (cl *Client) CheckStore(ctx context.Context, args storetag.CheckArgs) (result StoreCheck, err error) {
 	defer convertError(&err)
 	defer cl.progressDone()
@@ -167,14 +194,19 @@ func (cl *Client) CheckStore(ctx context.Context, args storetag.CheckArgs) (resu
 		if err != nil {
 			return result, err
 		}
-		if result, err = cl.awaitStoreCheck(ctx, broker, started.Started); err != nil {
-			return result, err
+		result, err = cl.awaitStoreCheck(ctx, broker, started.Started)
+		if ctx.Err() != nil {
+			return result, ctx.Err()
+		}
+		if err != nil {
+			started.Error, started.Verdict = err.Error(), verdict.Unknownf("%v", err)
+			return StoreCheck{broker, started, []storetag.Damage{}}, nil
 		}
 		if result.CheckArgs != args {
 			continue // The broker was running a check with other options.
 		}
-		if result.Error != "" {
-			return result, fmt.Errorf("the check has failed: %s", result.Error)
+		if result.Verdict == (verdict.Verdict{}) {
+			result.Verdict.Reason = cmp.Or(result.Error, "the broker's version does not check diskless topics")
 		}
 		return result, nil
 	}
@@ -189,7 +221,7 @@ func (cl *Client) awaitStoreCheck(ctx context.Context, broker int32, started tim
 		case err != nil:
 			return StoreCheck{}, err
 		case check == nil || check.Started.Before(started):
-			return StoreCheck{}, withHint(errors.New("the broker has restarted during the check"), "run it again")
+			return StoreCheck{}, errors.New("the broker has restarted during the check")
 		case !check.Finished.IsZero():
 			return StoreCheck{broker, *check, nonNil(status.Damaged)}, nil
 		}

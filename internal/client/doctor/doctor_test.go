@@ -364,6 +364,9 @@ func storeScenarios() []scenario {
 		{"orphans", withStore(func(s *admin.StoreStatus) {
 			s.Brokers[0].Check = &storetag.CheckStatus{Orphans: 3, DeletedOrphans: 1}
 		}), "store info", "2 orphans"},
+		{"an incomplete check of the store", withStore(func(s *admin.StoreStatus) {
+			s.Brokers[0].Check = &storetag.CheckStatus{Error: "denied"}
+		}), "store?", ""},
 		{"deleted orphans", withStore(func(s *admin.StoreStatus) {
 			s.Brokers[0].Check = &storetag.CheckStatus{Orphans: 3, DeletedOrphans: 3}
 		}), "", ""},

@@ -68,7 +68,7 @@ func checkStore(e *examination) {
 	if len(damaged) > 0 {
 		e.report(Finding{
 			Severity: Critical,
-			Summary:  counted(len(damaged), "remote segment", "is", "are") + " missing or corrupt",
+			Summary:  counted(len(damaged), "offset range", "is", "are") + " missing or corrupt in the store",
 			Risk:     "Consumers cannot read the damaged records, and a restore cannot bring them back.",
 			Affected: damaged,
 			Hint:     "Restore the objects from a copy or an older version, or move consumers past these offsets.",
@@ -76,11 +76,14 @@ func checkStore(e *examination) {
 		})
 	}
 	if len(store.Brokers) > 0 {
-		e.reportOrphans(store.Brokers[0]) // The first broker runs the checks.
+		e.reportLastCheck(store.Brokers[0]) // The first broker runs the checks.
 	}
 }
 
-func (e *examination) reportOrphans(b admin.BrokerStore) {
+func (e *examination) reportLastCheck(b admin.BrokerStore) {
+	if b.Check != nil && b.Check.Error != "" {
+		e.omitAll("the last check of the objects is incomplete, so run 'moldau store check': " + b.Check.Error)
+	}
 	if b.Check == nil || b.Check.Orphans == b.Check.DeletedOrphans {
 		return
 	}

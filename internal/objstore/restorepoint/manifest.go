@@ -52,6 +52,8 @@ type Object struct {
 // Report describes a finished restore.
 type Report struct {
 	Point storetag.RestorePoint
+	// Unknown says why this broker cannot describe the restore. The report then has only the ID of the point.
+	Unknown string
 	// FewerReplicas lists the topics whose replication factor was lowered to the number of brokers.
 	FewerReplicas []string
 	// AbortedPrepared has the transactional ID and the prepared state of each open transaction with two-phase commit.

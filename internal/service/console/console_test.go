@@ -16,6 +16,7 @@ import (
 	cliadmin "moldau.dev/moldau/internal/cli/admin"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/kafka/extension/storetag"
 )
 
 func TestOperationsMatchCLICommandsAndFlags(t *testing.T) {
@@ -84,5 +85,11 @@ func TestEmbeddedUIFilesMatchSourcesAndSizeLimit(t *testing.T) {
 	}
 	if size > 87_000 {
 		t.Errorf("the compressed assets have %d bytes, want at most 87000 so that a page loads quickly", size)
+	}
+}
+
+func TestFailedListingOfRestorePointsIsNotAnEmptyList(t *testing.T) {
+	if got, err := restorePointsResult(storetag.BackupStatus{StoreError: "denied"}, nil); err == nil {
+		t.Errorf("got %v without an error", got)
 	}
 }

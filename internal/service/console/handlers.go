@@ -71,7 +71,14 @@ func storeCost(ctx context.Context, c *call) (any, error) {
 }
 
 func listRestorePoints(ctx context.Context, c *call) (any, error) {
-	status, err := c.admin.BackupStatus(ctx)
+	return restorePointsResult(c.admin.BackupStatus(ctx))
+}
+
+// restorePointsResult returns an error if the store could not be listed, because the points may then be missing.
+func restorePointsResult(status storetag.BackupStatus, err error) (any, error) {
+	if err == nil && status.StoreError != "" {
+		return nil, errors.New(status.StoreError)
+	}
 	return listResult(status.Points, err)
 }
 

@@ -40,6 +40,9 @@ type DisklessStatus struct {
 	Cleanup *DisklessCleanup `json:"cleanup,omitempty"`
 }
 
+// HasJournalLag reports whether JournalLagMs is known. A broker that writes no journal does not measure its lag.
+func (s *DisklessStatus) HasJournalLag() bool { return s.JournalLagMs > 0 || s.JournalError == "" }
+
 // DisklessCleanup describes the deletion of unused objects.
 type DisklessCleanup struct {
 	// Objects and Bytes describe the objects that remained after the last search. Oldest is the upload time of the

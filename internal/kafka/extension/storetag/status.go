@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/base/verdict"
 )
 
 // Status asks a broker for the state of its store, and of the tiered partitions that it leads.
@@ -31,6 +33,9 @@ type BrokerStatus struct {
 	// Partitions and Topics list only the topics that the caller may describe.
 	Partitions []PartitionStatus `json:"partitions"`
 	Topics     []TopicStatus     `json:"topics,omitempty"`
+	// TieredTopics holds the number of partitions of each such topic in the cluster, so that a caller can tell which
+	// partitions no leader has reported.
+	TieredTopics map[string]int `json:"tieredTopics,omitempty"`
 	// Damaged lists the remote segments that reads or checks on this broker have found damaged.
 	Damaged []Damage `json:"damaged"`
 	// Check describes the running or the last check on this broker. It is nil if there has been none since the start.
@@ -95,8 +100,11 @@ type CheckStatus struct {
 	Started time.Time `json:"started"`
 	// Finished is zero while the check runs.
 	Finished time.Time `json:"finished,omitzero"`
-	// Error says why the check ended early.
+	// Error says why the check ended early. The counts below are then incomplete.
 	Error string `json:"error,omitempty"`
+	// Verdict says whether all objects that the cluster needs exist and, with Verify, are intact. It includes the
+	// damage in topics that the caller may not describe.
+	Verdict verdict.Verdict `json:"verdict"`
 	// Objects is the number of objects listed so far.
 	Objects int `json:"objects"`
 	// Checked of Segments remote segments have been checked.
@@ -111,3 +119,6 @@ type CheckStatus struct {
 	OrphanKeys     []string `json:"orphanKeys"`
 	DeletedOrphans int      `json:"deletedOrphans"`
 }
+
+// IsComplete reports whether the check has run to its end. s may be nil.
+func (s *CheckStatus) IsComplete() bool { return s != nil && !s.Finished.IsZero() && s.Error == "" }

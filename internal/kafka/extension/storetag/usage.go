@@ -13,6 +13,9 @@ import (
 
 // Usage holds the sizes and the lag of one or more tiered partitions, as their leaders report them.
 type Usage struct {
+	// UnknownPartitions counts the partitions that have no leader, or whose leader has not loaded their remote
+	// segments. The other fields are then incomplete.
+	UnknownPartitions int `json:"unknownPartitions,omitempty"`
 	// SizeBytes counts each record once. Records that are both on disk and in the store count towards LocalBytes and
 	// RemoteBytes.
 	SizeBytes      int64 `json:"sizeBytes"`
@@ -39,6 +42,7 @@ type Usage struct {
 
 // Add adds other to u.
 func (u *Usage) Add(other Usage) {
+	u.UnknownPartitions += other.UnknownPartitions
 	u.SizeBytes += other.SizeBytes
 	u.LocalBytes += other.LocalBytes
 	u.RemoteBytes += other.RemoteBytes

@@ -5,6 +5,7 @@ import { Badge, type Column, Facts, Link, Page, Problem, ShellCommand, Show, Tab
 import { Cost } from "./cost";
 
 export interface Usage {
+  unknownPartitions?: number;
   localBytes: Long;
   remoteBytes: Long;
   copyLagBytes: Long;
@@ -32,6 +33,7 @@ interface BrokerStore {
   readOnly: boolean;
   cacheBytes: Long;
   cacheLimitBytes: Long;
+  check?: { error?: string };
   diskless?: Diskless;
 }
 
@@ -81,6 +83,7 @@ const failure = (text: string) => (
 
 function state(t: Tiered) {
   if (t.error) return failure(t.error);
+  if (t.unknownPartitions) return <Badge tone="warn">unknown</Badge>;
   return t.copyDisabled ? <Badge tone="warn">uploads disabled</Badge> : <Badge tone="good">ok</Badge>;
 }
 
@@ -105,22 +108,25 @@ function disklessState(d?: Diskless) {
 /** Reports whether partitions are diskless, or still have records from the time when they were. */
 const hasDiskless = (u: Usage) => !!(u.disklessPartitions || u.disklessBytes);
 
+/** Formats one of the sizes in u. They are incomplete unless all partitions have been reported. */
+const size = (u: Usage, value?: Long) => (u.unknownPartitions ? "unknown" : bytes(value ?? 0));
+
 /** Returns the facts that show where the records of a topic are. */
 export const usageFacts = (u: Usage) => ({
   Mode: u.disklessPartitions ? "diskless" : "tiered",
-  Local: bytes(u.localBytes),
-  ...(hasDiskless(u) && { Diskless: bytes(u.disklessBytes ?? 0) }),
-  Remote: bytes(u.remoteBytes),
+  Local: size(u, u.localBytes),
+  ...(hasDiskless(u) && { Diskless: size(u, u.disklessBytes) }),
+  Remote: size(u, u.remoteBytes),
 });
 
-const disklessColumn: Column<Tiered> = [">Diskless", (t) => (hasDiskless(t) ? bytes(t.disklessBytes ?? 0) : none)];
+const disklessColumn: Column<Tiered> = [">Diskless", (t) => (hasDiskless(t) ? size(t, t.disklessBytes) : none)];
 
 const usageColumns = (rows: Tiered[]): Column<Tiered>[] => [
-  [">Local", (t) => bytes(t.localBytes)],
+  [">Local", (t) => size(t, t.localBytes)],
   ...(rows.some(hasDiskless) ? [disklessColumn] : []),
-  [">Remote", (t) => bytes(t.remoteBytes)],
-  [">Copy lag", (t) => bytes(t.copyLagBytes)],
-  [">Delete lag", (t) => bytes(t.deleteLagBytes)],
+  [">Remote", (t) => size(t, t.remoteBytes)],
+  [">Copy lag", (t) => size(t, t.copyLagBytes)],
+  [">Delete lag", (t) => size(t, t.deleteLagBytes)],
   ["State", state],
 ];
 
@@ -153,20 +159,23 @@ function StoreStatus() {
 }
 
 function StoreDetails({ of: s }: { of: Status }) {
-  const { intervalMs, newest, lastFailure } = s.backups;
+  const { intervalMs, newest, lastFailure, error } = s.backups;
+  const remoteBytes = s.topics.reduce((sum, t) => sum + Number(t.remoteBytes), 0);
+  const checkError = s.brokers[0]?.check?.error;
   return (
     <>
       <Facts
         of={{
           Location: s.url,
-          Remote: bytes(s.topics.reduce((sum, t) => sum + Number(t.remoteBytes), 0)),
-          "Newest restore point": newest ? time(newest.time) : none,
-          "Backup interval": intervalMs ? duration(intervalMs) : "off",
+          Remote: s.topics.some((t) => t.unknownPartitions) ? "unknown" : bytes(remoteBytes),
+          "Newest restore point": error ? "unknown" : newest ? time(newest.time) : none,
+          "Backup interval": intervalMs ? duration(intervalMs) : error ? "unknown" : "off",
         }}
       />
+      <Problem text={checkError && `The last check is incomplete, so more may be damaged: ${checkError}`} />
       {s.damaged.length > 0 && (
         <>
-          <Problem text={`The store has ${count(s.damaged.length, "damaged segment")}.`} />
+          <Problem text={`The store has ${count(s.damaged.length, "damaged offset range")}.`} />
           <Table
             label="Damaged segments"
             rows={s.damaged}
@@ -200,7 +209,7 @@ function StoreDetails({ of: s }: { of: Status }) {
         columns={[["Topic", (t) => <Link to="topics" name={t.topic} />], ...usageColumns(s.topics)]}
       />
       <h2>Restore points</h2>
-      <Problem text={s.backups.error ?? (lastFailure && `The last backup has failed: ${lastFailure.error}`)} />
+      <Problem text={lastFailure && `The last backup has failed: ${lastFailure.error}`} />
       <RestorePoints />
     </>
   );
@@ -208,6 +217,9 @@ function StoreDetails({ of: s }: { of: Status }) {
 
 const sameRack = (d?: Diskless) =>
   d?.producedBytes ? `${Math.floor((100 * +d.sameRackBytes) / +d.producedBytes)}%` : none;
+
+/** A broker that writes no journal does not measure its lag. */
+const journalLag = (d?: Diskless) => (d?.journalError && !d.journalLagMs ? "unknown" : duration(d?.journalLagMs));
 
 function DisklessBrokers({ of: s }: { of: Status }) {
   const cleanup = s.brokers.map((b) => b.diskless?.cleanup).find(Boolean);
@@ -226,7 +238,7 @@ function DisklessBrokers({ of: s }: { of: Status }) {
           [">Uploads", (b) => number(b.diskless?.uploads)],
           [">Downloads", (b) => number(b.diskless?.downloads)],
           [">Same rack", (b) => sameRack(b.diskless)],
-          [">Journal lag", (b) => duration(b.diskless?.journalLagMs)],
+          [">Journal lag", (b) => journalLag(b.diskless)],
           ["State", (b) => disklessState(b.diskless)],
         ]}
       />
