@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/verdict"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -106,6 +107,10 @@ func TestDeadLettersNeedThePermissionsOfTheirAuthor(t *testing.T) {
 	if stats.DeadLetters.Load() > 0 {
 		t.Fatal("the broker has copied a record that alice may not read")
 	}
+	problems := must.Get(n.root.DescribeQueue(t.Context(), "workers"))(t).DeadLetterProblems
+	if len(problems) != 1 || !strings.Contains(problems[0], "alice needs READ on the topic payroll") {
+		t.Errorf("the status has the problems %q", problems)
+	}
 	must.OK(t, n.setGroup("root", config.DeadLetterAuthorKey+"=me"))
 	must.Eventually(t, "the letter is written", func() bool { return stats.DeadLetters.Load() == 1 })
 }
@@ -131,6 +136,50 @@ func TestForeignDelayTopicIsOnlyAPartialFailure(t *testing.T) {
 	if len(canceled) != 1 || !errors.Is(err, admin.ErrPartial) || !strings.Contains(err.Error(), "app.x") {
 		t.Errorf("canceled %v with the error %v", canceled, err)
 	}
+}
+
+func TestListIncludesGroupsThatTheUserMayNotDescribe(t *testing.T) {
+	n, ctx := startSecuredNode(t), t.Context()
+	n.create("shop", nil)
+	root := kadm.NewClient(n.client(loginAs("root")))
+	for _, group := range []string{"hidden", "seen"} {
+		must.Eventually(t, "the offset is committed", func() error {
+			return root.CommitAllOffsets(ctx, group, offsetsOf("shop", 0))
+		})
+	}
+	n.allow(kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster, "kafka-cluster")
+	n.allow(kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic, "shop")
+	n.allow(kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup, "seen")
+	groups := must.Get(n.alice.ListGroups(ctx, admin.ListGroupsRequest{}))(t)
+	if len(groups) != 2 || groups[0].Members != nil || groups[0].Lag != nil || groups[1].Members == nil ||
+		groups[1].Lag == nil {
+		t.Errorf("got %+v, want members and a lag only for the second group", groups)
+	}
+	if snapshot := must.Get(n.alice.Snapshot(ctx))(t); snapshot.GroupsErr != nil || len(snapshot.Groups) != 2 {
+		t.Errorf("the snapshot has %+v and the error %v", snapshot.Groups, snapshot.GroupsErr)
+	}
+}
+
+func TestHealthIsUnknownToAUserWhoMayNotDescribeEverything(t *testing.T) {
+	n := startSecuredNode(t)
+	n.create("payroll", nil)
+	want := func(result verdict.Result) {
+		t.Helper()
+		var h *admin.ClusterHealth
+		must.Eventually(t, "the check finds no problem", func() error {
+			h = must.Get(n.alice.ClusterStatus(t.Context()))(t).Health
+			return h.Err()
+		})
+		if h.Verdict.Result != result || h.Healthy != (result == verdict.Proven) {
+			t.Errorf("got %+v, want %v", h, result)
+		}
+	}
+	want(verdict.Unknown)
+	n.allow(kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeCluster, "kafka-cluster")
+	must.OK(t, n.client(loginAs("root")).ProduceSync(t.Context(), &kgo.Record{Topic: "payroll"}).FirstErr())
+	want(verdict.Unknown)
+	n.allow(kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic, "*")
+	want(verdict.Proven)
 }
 
 func TestPatternsOfAMirrorAreHiddenLikeTopics(t *testing.T) {

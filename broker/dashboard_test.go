@@ -209,6 +209,15 @@ func dashboardQueries(t *testing.T) []string {
 	return queries
 }
 
+func TestLagAlertDependsOnAgeAlone(t *testing.T) {
+	for _, expr := range alertQueries(t) {
+		if strings.Contains(expr, "moldau_group_lag_seconds") && !strings.Contains(expr, "moldau_group_lag[") {
+			return
+		}
+	}
+	t.Error("no alert fires if an old record waits and the lag is constant")
+}
+
 func alertQueries(t *testing.T) []string {
 	t.Helper()
 	var rules struct {

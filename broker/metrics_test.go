@@ -21,6 +21,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/race"
+	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 )
@@ -202,13 +203,13 @@ func TestGroupLagMetricsMatchCommits(t *testing.T) {
 		}
 	}
 	labels := []string{"group", crashGroup, "topic", "events", "partition", "0"}
-	check := func(lag int, oldest time.Time) {
+	check := func(offset, lag int, oldest time.Time) {
 		t.Helper()
 		before := time.Now()
 		s := n.scrape()
 		after := time.Now()
 		s.want(float64(lag), "moldau_group_lag", labels...)
-		s.want(float64(records-lag), "moldau_group_offset", labels...)
+		s.want(float64(offset), "moldau_group_offset", labels...)
 		// Allow a tolerance of 2 ms, because record timestamps are in whole milliseconds.
 		low := before.Sub(oldest).Seconds() - 0.002
 		high := after.Sub(oldest).Seconds() + 0.002
@@ -226,17 +227,16 @@ func TestGroupLagMetricsMatchCommits(t *testing.T) {
 	}
 	for _, at := range []int{0, 20, 49} {
 		commit(int64(at))
-		check(records-at, old.Add(time.Duration(at)*time.Minute))
+		check(at, records-at, old.Add(time.Duration(at)*time.Minute))
 		// Scrape the metrics again. This time the lag in seconds is computed from a cached record timestamp.
-		check(records-at, old.Add(time.Duration(at)*time.Minute))
+		check(at, records-at, old.Add(time.Duration(at)*time.Minute))
 	}
 	commit(10)
 	if _, err := n.admin().DeleteRecords(t.Context(), offsetsOf("events", 30)); err != nil {
 		t.Fatal(err)
 	}
-	// The record at the committed offset has been deleted, so the lag in seconds is the age of the oldest remaining
-	// record.
-	check(40, old.Add(30*time.Minute))
+	// The record at the committed offset has been deleted, so the lag covers only the remaining records.
+	check(10, 20, old.Add(30*time.Minute))
 	n.scrape().want(20, "moldau_group_deleted_offsets", labels...)
 	commit(records)
 	s := n.scrape()
@@ -245,7 +245,7 @@ func TestGroupLagMetricsMatchCommits(t *testing.T) {
 
 	n.restart()
 	commit(40)
-	check(10, old.Add(40*time.Minute))
+	check(40, 10, old.Add(40*time.Minute))
 	s = n.scrape()
 	s.want(1, "moldau_group_state", "group", crashGroup, "state", "Empty")
 	s.want(0, "moldau_group_members", "group", crashGroup)
@@ -462,7 +462,9 @@ func TestGroupLagIncludesPartitionsOnOtherBrokers(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		offsets.AddOffset("t", p, int64(p), -1)
+		if p > 0 { // A partition without a commit counts too.
+			offsets.AddOffset("t", p, int64(p), -1)
+		}
 	}
 	must.Eventually(t, "the offsets are committed", func() bool {
 		return admin.CommitAllOffsets(t.Context(), "g", offsets) == nil
@@ -481,4 +483,37 @@ func TestGroupLagIncludesPartitionsOnOtherBrokers(t *testing.T) {
 			t.Errorf("partition %s is %v s behind, want %d h", partition, age, want)
 		}
 	}
+}
+
+func TestMemberWithoutCommitsHasALag(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, "group.initial.rebalance.delay.ms=0")
+	n.createTopic("events", 1, nil)
+	n.produce("events", 0, 7)
+	member := n.client(kgo.ConsumerGroup("stuck"), kgo.ConsumeTopics("events"), kgo.DisableAutoCommit())
+	must.OK(t, member.PollFetches(t.Context()).Err())
+	s, labels := n.scrape(), []string{"group", "stuck", "topic", "events", "partition", "0"}
+	s.want(7, "moldau_group_lag", labels...)
+	if !s.has("moldau_group_lag_seconds", labels...) || s.has("moldau_group_offset", labels...) {
+		t.Error("want an age, and no offset")
+	}
+	if lags := must.Get(n.shared.metrics.GroupLags(t.Context(), []string{"stuck"}))(t); lags["stuck"].Records != 7 {
+		t.Errorf("the history records %+v, want a lag of 7", lags)
+	}
+}
+
+func TestTransactionMarkerHasNoAge(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, "transaction.state.log.num.partitions=1")
+	n.createTopic("events", 1, nil)
+	producer := n.client(kgo.TransactionalID("t"))
+	must.OK(t, producer.BeginTransaction())
+	must.OK(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "events"}).FirstErr())
+	must.OK(t, client.CommitTransaction(t.Context(), producer))
+	must.OK(t, commitOnceLoaded(t.Context(), n.admin(), offsetsOf("events", 1)))
+	labels := []string{"group", crashGroup, "topic", "events", "partition", "0"}
+	must.Eventually(t, "only the marker waits", func() bool {
+		s := n.scrape()
+		return s.value("moldau_group_lag", labels...) == 1 && s.value("moldau_group_lag_seconds", labels...) == 0
+	})
 }

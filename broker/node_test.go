@@ -578,6 +578,17 @@ func (w *warningLog) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
+func TestOtherLocalUsersCannotReadTheData(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "data")
+	startNodeOnDisk(t, "log.dirs="+dir)
+	for _, path := range []string{dir, filepath.Join(dir, kafka.ClusterMetadataTopic+"-0")} {
+		if mode := must.Get(os.Stat(path))(t).Mode(); mode&0o007 != 0 {
+			t.Errorf("%s has the mode %v", path, mode)
+		}
+	}
+}
+
 func TestLockedLogDirIsRejected(t *testing.T) {
 	t.Parallel()
 	n := startNodeOnDisk(t)

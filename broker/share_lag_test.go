@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 	"moldau.dev/moldau/internal/objstore/memstore"
 )
@@ -58,6 +59,35 @@ func TestShareGroupLagMetricReflectsAcknowledgements(t *testing.T) {
 	})
 	s.want(2, "moldau_group_offset", labels...)
 	s.want(7, "moldau_group_lag", labels...)
+}
+
+func TestPartitionThatIsAddedToAQueueWithoutWorkersCounts(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, "moldau.http.listener=localhost:0", "offsets.topic.num.partitions=1",
+		"share.coordinator.state.topic.num.partitions=1")
+	n.createTopic("jobs", 1, nil)
+	must.Eventually(t, "the share group is created", func() bool {
+		errs, err := n.admin().AlterShareGroupOffsets(t.Context(), "workers", offsetsOf("jobs", 0))
+		return err == nil && errs["jobs"][0] == nil
+	})
+	cl := admin.New(n.client(), admin.Options{})
+	jobs := admin.Selection{Names: []string{"jobs"}}
+	must.Get(cl.AddPartitions(t.Context(), admin.AddPartitionsRequest{Selection: jobs, Add: 1}))(t)
+	producer := n.client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	for range 3 {
+		must.OK(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "jobs", Partition: 1}).FirstErr())
+	}
+
+	s := n.scrape()
+	s.want(0, "moldau_share_due_records", "group", "workers", "topic", "jobs", "partition", "0")
+	s.want(3, "moldau_share_due_records", "group", "workers", "topic", "jobs", "partition", "1")
+	cl = admin.New(n.client(), admin.Options{}) // This client has no cached metadata.
+	if q := must.Get(cl.DescribeQueue(t.Context(), "workers"))(t); *q.Waiting != 3 {
+		t.Errorf("%d records are waiting, want 3", *q.Waiting)
+	}
+	if g := must.Get(cl.ListGroups(t.Context(), admin.ListGroupsRequest{}))(t)[0]; *g.Lag != 3 {
+		t.Errorf("the lag is %d, want 3", *g.Lag)
+	}
 }
 
 func TestRecordsThatAShareGroupSkipsAreCounted(t *testing.T) {

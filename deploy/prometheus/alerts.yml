@@ -717,17 +717,18 @@ groups:
             'moldau transactions find-hanging'
           description: >-
             Consumers with read_committed, mirrors, SQL and Iceberg tables get no later records from these partitions.
-      - alert: MoldauGroupLagGrows
+      - alert: MoldauGroupBehind
+        # A queue is not behind in a partition in which all records wait for a retry.
         expr: >-
-          max by (instance, group, topic) (moldau_group_lag_seconds) > 300
-          and sum by (instance, group, topic) (deriv(moldau_group_lag[15m])) > 0
+          max by (instance, group, topic) (moldau_group_lag_seconds
+          unless on (instance, group, topic, partition) moldau_share_due_records == 0) > 300
         for: 15m
         labels: {severity: warning}
         annotations:
-          runbook: docs/operations/runbook.md#moldaugrouplaggrows
+          runbook: docs/operations/runbook.md#moldaugroupbehind
           summary: >-
-            Group {{ $labels.group }} is {{ $value | humanizeDuration }} behind in {{ $labels.topic }} and its lag is
-            growing: add consumers, or make them faster
+            Group {{ $labels.group }} is {{ $value | humanizeDuration }} behind in {{ $labels.topic }}: run 'moldau
+            groups explain' to find the cause
           description: >-
             Adding members helps until there is one per partition. If the group has no members, its consumers are down.
             The group misses any records that retention deletes before they are read.

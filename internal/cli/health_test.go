@@ -44,7 +44,7 @@ func TestUnreadableLogDirectoriesAreReported(t *testing.T) {
 	b.Inject(moldautest.Fault{Error: "UNKNOWN_SERVER_ERROR"}, "DescribeLogDirs")
 	var out bytes.Buffer
 	code := cli.Main([]string{"cluster", "health", "-b", b.Addr()}, strings.NewReader(""), &out, &out)
-	if code != 1 || !strings.Contains(out.String(), "is unknown: the disks of broker 1 could not be read") {
+	if code != 4 || !strings.Contains(out.String(), "is unknown: the disks of broker 1 could not be read") {
 		t.Errorf("got exit code %d and:\n%s", code, &out)
 	}
 	// The console shows this snapshot.

@@ -202,8 +202,8 @@ func addAllCommands(root *cobra.Command, env *cmdline.Env) {
 // records or access, or cannot be undone.
 func markDestructive(root *cobra.Command, env *cmdline.Env) {
 	for _, path := range []string{
-		"acls deny", "cluster features downgrade", "cluster features upgrade", "cluster unregister", "configs set",
-		"configs unset", "partitions cancel", "quotas delete", "tokens expire", "topics add-partitions", "topics alter",
+		"acls deny", "cluster features downgrade", "cluster unregister", "configs set", "configs unset",
+		"partitions cancel", "quotas delete", "tokens expire", "topics alter",
 		"users set", "mirrors alter", "mirrors promote", "delayed cancel",
 	} {
 		cmd, _, _ := root.Find(strings.Fields(path)) // A test checks that these commands exist and are marked.

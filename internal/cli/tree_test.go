@@ -159,7 +159,7 @@ func TestNoCommandChangesAnythingWithDryRun(t *testing.T) {
 		"format":                "--standalone -o log.dirs=" + filepath.Join(dir, "data"),
 		"topics create":         "payments",
 		"topics alter":          "orders -c retention.ms=2000000",
-		"topics add-partitions": "orders -n 1",
+		"topics add-partitions": "orders -n 1 -y",
 		"topics delete":         "orders -y",
 		"topics delete-records": "orders --all -y",
 		"configs set":           "topic orders retention.ms=2000000",

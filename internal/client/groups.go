@@ -37,6 +37,8 @@ type Group struct {
 	GroupEpoch      int32    `json:"groupEpoch,omitempty"`
 	AssignmentEpoch int32    `json:"assignmentEpoch,omitempty"`
 	Members         []Member `json:"members"`
+	// IsHidden is true if the members are unknown, because the user may not describe the group or one of its topics.
+	IsHidden bool `json:"-"`
 	// Topology is nil unless the group is a streams group.
 	Topology *kmsg.StreamsGroupDescribeResponseGroupTopology `json:"-"`
 	// Description lists the processors of the topology. It is nil unless the coordinator has stored it (KIP-1331).
@@ -148,6 +150,9 @@ func (d *groupDescriber) groupToFill(name string, coordinator int32, err error) 
 	if g := d.groups[name]; g != nil && err == nil {
 		g.Coordinator, g.Members = coordinator, []Member{}
 		return g
+	}
+	if g := d.groups[name]; g != nil && errors.Is(err, kerr.TopicAuthorizationFailed) {
+		g.IsHidden = true
 	}
 	// The broker refuses to describe a group if the user may not describe one of its topics. Report that error if only
 	// one group was requested. In a list of groups, show the group without members instead.

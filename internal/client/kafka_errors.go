@@ -53,6 +53,24 @@ func ExplainError(err error, brokerMessage string) error {
 	return WithHint(explained, "%s", known.hint)
 }
 
+// DelayTargetHint names the second permission that a producer of a delay topic needs.
+const DelayTargetHint = "writing to a delay topic also needs Write on its target, which the topic's setting " +
+	"moldau.delay.target names"
+
+// ExplainProduceError is like ExplainError for the error of a record whose user is known to have Write on the record's
+// topic. A denial then gets DelayTargetHint. An error that is explained already is returned unchanged.
+func ExplainProduceError(err error) error {
+	switch {
+	case IsExplained(err):
+		return err
+	case errors.Is(err, kerr.TopicAuthorizationFailed):
+		return WithHint(ExplainError(err, "not authorized to write to the topic, or to the topic that it delivers to"),
+			"%s", DelayTargetHint)
+	default:
+		return ExplainError(err, "")
+	}
+}
+
 // IsExplained reports whether err already carries an explanation for the user, added by WithHint or ExplainError.
 func IsExplained(err error) bool {
 	_, hasHint := Hint(err)

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/kafka/backlog"
 	"moldau.dev/moldau/internal/kafka/extension"
 )
 
@@ -114,7 +115,22 @@ func ignoreGroupNotFound(err error) error {
 	return err
 }
 
-// Lag returns the number of offsets before end that the group has not yet processed. ok is false if the group has not
+// Position returns the position of the group in a partition whose log has the given offsets. It returns an error if the
+// group's offset could not be read.
+func (p Progress) Position(
+	topic string, partition int32, logStartOffset, highWatermark int64,
+) (backlog.Position, error) {
+	position := backlog.Position{Offset: -1, LogStartOffset: logStartOffset, HighWatermark: highWatermark}
+	o, _ := p.Offsets.Lookup(topic, partition)
+	lag, ok := p.Lag(topic, partition, highWatermark)
+	if !ok {
+		return position, cmp.Or(p.Err, o.Err)
+	}
+	position.Offset, position.Complete = o.At, max(0, highWatermark-o.At-lag)
+	return position, nil
+}
+
+// Lag returns the lag as Kafka's tools define it, which includes deleted offsets. ok is false if the group has not
 // started to consume the partition. Records that a share group has acknowledged out of order do not count (KIP-1226).
 func (p Progress) Lag(topic string, partition int32, end int64) (lag int64, ok bool) {
 	o, ok := p.Offsets.Lookup(topic, partition)

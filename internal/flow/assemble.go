@@ -153,7 +153,9 @@ func (a *assembler) addTable(t admin.Table) {
 		n.Problems = []string{string(t.State)}
 	}
 	e := a.connect(n, Reads, t.Topic)
-	e.Lag, e.LagMs = &t.LagRecords, t.LagMs
+	if !t.IsPartial {
+		e.Lag, e.LagMs = &t.LagRecords, t.LagMs
+	}
 	if t.LagMs > maxTableLag.Milliseconds() {
 		e.Problems = append(e.Problems, behindBy(t.LagMs))
 	}

@@ -170,6 +170,8 @@ func (e *Edge) setProgress(r admin.Reader, topic string) {
 	reading := r.Topics[topic]
 	e.Lag, e.LagMs, e.end = reading.Lag, reading.Age.Milliseconds(), reading.End
 	switch {
+	case reading.IsBehind && r.State == "Empty" && e.Lag == nil:
+		e.Problems = append(e.Problems, "not running, with an unknown lag")
 	case reading.IsBehind && r.State == "Empty":
 		e.Problems = append(e.Problems, "not running, with a lag of "+human.Number(*e.Lag))
 	case reading.Age > lag.DefaultTolerance:

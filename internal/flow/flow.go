@@ -1,6 +1,6 @@
 // Package flow describes which connectors, producers, SQL queries, streams applications, Iceberg tables and groups read
 // and write which topics. The console draws the result, and the command line lists it and consults it before a topic is
-// deleted.
+// deleted or gets more partitions.
 //
 // Gather asks the cluster and its services for facts, and assemble, a pure function, turns the facts into a Graph.
 //

@@ -281,3 +281,10 @@ func TestAssignedTopicIsReadWhateverTheSettingsSay(t *testing.T) {
 	r.Members = []client.Member{{Assigned: map[string][]int32{"orders": {0}}}}
 	checkLines(t, strings.Join(assemble(f).Impact("orders", nil), "\n"), "connector search reads it")
 }
+
+func TestGrowthImpactNamesTheReadersAndWhatFollowsAQuery(t *testing.T) {
+	checkLines(t, strings.Join(assemble(pipeline(t)).GrowthImpact("orders"), "\n"), `
+		query CTAS_SOLD_0 reads it, and can stop with an error if it aggregates, joins or keeps other state
+		group billing reads it, and can skip the first records of a new partition with auto.offset.reset=latest
+		further downstream: topic sold, connector search, table sold`)
+}

@@ -41,7 +41,19 @@ const maxNamed = 20
 
 // Impact returns phrases that name what would break if a topic were deleted. It returns nil if nothing is known to use
 // the topic. isDeleted, if not nil, selects the nodes that are deleted too, which Impact leaves out.
-func (g *Graph) Impact(topic string, isDeleted func(*Node) bool) (phrases []string) {
+func (g *Graph) Impact(topic string, isDeleted func(*Node) bool) []string {
+	return g.impact(topic, isDeleted, Use.deletionEffect)
+}
+
+// GrowthImpact returns phrases that name what could break if partitions were added to a topic. It returns nil if
+// nothing is known to depend on the topic's partitions.
+func (g *Graph) GrowthImpact(topic string) []string { return g.impact(topic, nil, Use.growthEffect) }
+
+// impact lists the effects of a change on the users of a topic, and then the nodes downstream of those that stop.
+// effect returns an empty phrase for a user that is not affected.
+func (g *Graph) impact(
+	topic string, isDeleted func(*Node) bool, effect func(Use) (phrase string, stops bool),
+) (phrases []string) {
 	t := g.byID[Topic.ID(topic)]
 	if t == nil {
 		return nil
@@ -53,8 +65,11 @@ func (g *Graph) Impact(topic string, isDeleted func(*Node) bool) (phrases []stri
 	sorts.SortStableFunc(uses, func(a, b Use) int { return rank(a.Node, false) - rank(b.Node, false) })
 	var broken []*Node
 	for _, u := range uses {
-		phrases, isNamed[u.Node] = append(phrases, u.phrase()), true
-		if u.Role == Reads || u.Role == State {
+		phrase, stops := effect(u)
+		if phrase != "" {
+			phrases, isNamed[u.Node] = append(phrases, phrase), true
+		}
+		if stops {
 			broken = append(broken, u.Node)
 		}
 	}
@@ -78,6 +93,29 @@ func shorten(items []string) []string {
 		return items
 	}
 	return append(items[:maxNamed], "and "+human.Number(len(items)-maxNamed)+" more")
+}
+
+func (u Use) growthEffect() (phrase string, stops bool) {
+	switch kind := u.Node.Kind; {
+	case u.Role == State:
+		return fmt.Sprintf("%s keeps its state in it, and can stop with an error", u.Node), true
+	case u.Role != Reads || kind == ShareGroup:
+		return "", false
+	case kind == Query || kind == Application:
+		return fmt.Sprintf("%s reads it, and can stop with an error if it aggregates, joins or keeps other state",
+			u.Node), true
+	case kind == Delay:
+		return fmt.Sprintf("it has %s, which producers may fail to replace or cancel by key", u.Node.Detail), false
+	case kind == Table:
+		return "its Iceberg table can keep an outdated row for a key, unless the table only appends", false
+	default:
+		return fmt.Sprintf("%s reads it, and can skip the first records of a new partition with "+
+			"auto.offset.reset=latest", u.Node), false
+	}
+}
+
+func (u Use) deletionEffect() (phrase string, stops bool) {
+	return u.phrase(), u.Role == Reads || u.Role == State
 }
 
 func (u Use) phrase() string {

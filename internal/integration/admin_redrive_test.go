@@ -2,6 +2,8 @@ package integration
 
 import (
 	"cmp"
+	"crypto/rand"
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -315,6 +317,31 @@ func TestLimitedRedriveRejectsALogWithManyEntriesForOneRecord(t *testing.T) {
 	})
 }
 
+func TestRedriveAppliesTheSizeLimitAfterCompression(t *testing.T) {
+	t.Parallel()
+	withQueue(t, func(q *queueTest) {
+		random := func(size int) string {
+			data := make([]byte, size)
+			_, _ = rand.Read(data)
+			return string(data)
+		}
+		// The second job fits only if it is compressed, and the third does not fit. The last two need two batches.
+		jobs := []string{"small", strings.Repeat("tea", 10_000), random(5000), random(3000), random(3000)}
+		for i, job := range jobs {
+			q.produce(newRecord("jobs", job), newLetter(i, ""))
+		}
+		setLimit := func(limit string) {
+			must.Get(kadm.NewClient(q.kafka).AlterTopicConfigs(q.Context(),
+				[]kadm.AlterConfig{{Name: "max.message.bytes", Value: &limit}}, "jobs"))(q.T)
+		}
+		setLimit("4096")
+		q.wantRedrive(allLetters, "4 0 1", "jobs-0@2: the record needs")
+		q.wantStatuses("redriven redriven dead redriven redriven")
+		setLimit("6000")
+		q.wantRedrive(allLetters, "1 4 0")
+	})
+}
+
 func TestRedriveNeedsForceForAnAbortedRecord(t *testing.T) {
 	t.Parallel()
 	withQueue(t, func(q *queueTest) {
@@ -363,5 +390,17 @@ func TestRedriveByIDSendsARecordThatTheQueueHasLost(t *testing.T) {
 		byID.IDs = []string{"0@0", "0@1"}
 		q.wantRedrive(byID, "1 1 0")
 		q.wantRedrive(byID, "0 2 0")
+	})
+}
+
+func TestCountsOfAQueueAreUnknownWithoutALeader(t *testing.T) {
+	t.Parallel()
+	withQueue(t, func(q *queueTest) {
+		q.broker.Produce("jobs", "a")
+		q.broker.Inject(moldautest.Fault{Error: "NOT_LEADER_OR_FOLLOWER"}, "DescribeProducers")
+		status, err := q.admin.DescribeQueue(q.Context(), "workers")
+		if !errors.Is(err, admin.ErrPartial) || status.Waiting != nil || status.OldestAgeMs != nil {
+			q.Errorf("got %+v and the error %v, want unknown counts", status, err)
+		}
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -369,4 +370,23 @@ func TestOfflinePartitionFailsOffsetResetAndRecordDeletion(t *testing.T) {
 	if got := plan.Items[0].Status; got != admin.StatusFailed {
 		t.Errorf("got status %q, want %q", got, admin.StatusFailed)
 	}
+}
+
+func TestLagOfAGroupIsUnknownIfOneLeaderIsDown(t *testing.T) {
+	t.Parallel()
+	bubble.Test(t, func(t *testing.T) {
+		c := moldautest.StartCluster(t, 3, moldautest.WithVirtualNetwork())
+		cl := admin.New(c.Client(), admin.Options{})
+		must.Get(cl.CreateTopics(t.Context(),
+			admin.CreateTopicsRequest{Names: []string{"orders"}, Partitions: 3, ReplicationFactor: 1}))(t)
+		var offsets kadm.Offsets
+		offsets.AddOffset("orders", 0, 0, -1)
+		must.OK(t, kadm.NewClient(c.Client()).CommitAllOffsets(t.Context(), "billing", offsets))
+		c.Leader("orders", 1).Stop()
+		time.Sleep(time.Minute) // The time is virtual.
+		groups := must.Get(admin.New(c.Client(), admin.Options{}).ListGroups(t.Context(), admin.ListGroupsRequest{}))(t)
+		if lag := groups[0].Lag; lag != nil {
+			t.Errorf("got the lag %d, want an unknown one", *lag)
+		}
+	})
 }

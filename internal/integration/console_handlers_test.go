@@ -14,6 +14,7 @@ func TestTopicAndConfigOperations(t *testing.T) {
 	t.Parallel()
 	want := startConsole(t)
 	want("POST topics/create?arg=a&replicas=1&config=retention.ms=1000", 200, `"status":"created"`)
+	want("GET topic-usage?topic=a", 200, `"growthImpact":[]`)
 	want("POST topics/add-partitions?arg=a&to=3", 200, `"partitions":3`, "!problem")
 	want("GET topics/describe?arg=a&arg=b", 200, `"topic":"a"`, `there is no topic \"b\"`)
 	want("GET topics/describe?arg=b&arg=c", 422, `there is no topic \"b\"`, `there is no topic \"c\"`)

@@ -72,6 +72,18 @@ func TestProduceAndCompareEndpointsAuthorizeBeforeParsing(t *testing.T) {
 	}
 }
 
+func TestDeniedWriteToADelayTopicNamesTheTargetSetting(t *testing.T) {
+	t.Parallel()
+	u := clientAt(t, startSecuredREST(t, 1)[0].REST)
+	root, alice := u.as("root"), u.as("alice")
+	root.createTopic("jobs", 1)
+	root.want(`POST `+v3+`/topics {"topic_name":"later","partitions_count":1,`+
+		`"configs":[{"name":"moldau.delay.target","value":"jobs"}]}`, 201)
+	root.allow("User:alice", "WRITE", "TOPIC", "later", "*")
+	alice.await(`POST `+v3+`/topics/later/records {"value":{"type":"STRING","data":"x"}}`, 200,
+		"alice has Write on topic later", "moldau.delay.target")
+}
+
 func TestUnauthorizedUserCannotEvictConsumerInstances(t *testing.T) {
 	t.Parallel()
 	u := clientAt(t, startSecuredREST(t, 1)[0].REST)

@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"moldau.dev/moldau/broker/internal/group/common"
+	"moldau.dev/moldau/broker/internal/group/share"
 	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -31,11 +34,14 @@ type Info struct {
 	Offsets int
 }
 
-// Commit is one committed offset of a group.
-type Commit struct {
-	Group          string
-	TopicPartition kafka.TopicPartition
-	Offset         kafka.Offset
+// Progress tells which topics a group reads, and how far it has read them.
+type Progress struct {
+	Group string
+	// Offsets has an entry for each topic that the group reads, in the sense of package backlog. The entry holds the
+	// committed offsets by partition, and may be empty.
+	Offsets map[string]map[int32]kafka.Offset
+	// Shared holds the partitions whose offsets the share coordinators have. It is empty except for a share group.
+	Shared common.Assignment
 }
 
 // Snapshot returns the state of every group. It fails only if ctx is done.
@@ -74,22 +80,26 @@ func (s *Service) Rebalances(t Type) int64 {
 	return 0
 }
 
-// Commits returns the committed offsets of the groups, sorted by group, topic and partition. It skips groups that this
-// broker no longer coordinates, and fails only if ctx is done.
-func (s *Service) Commits(ctx context.Context, ids []string) ([]Commit, error) {
+// Progress returns the progress of the groups, sorted by group. It skips groups that this broker no longer coordinates,
+// and fails only if ctx is done.
+func (s *Service) Progress(ctx context.Context, ids []string) ([]Progress, error) {
 	tps, idsOf := s.byPartition(ids)
-	found := make([][]Commit, len(tps))
-	errs := s.read(ctx, tps, func(i int, shard *Shard) { found[i] = shard.commits(idsOf[i]) })
+	found := make([][]Progress, len(tps))
+	errs := s.read(ctx, tps, func(i int, shard *Shard) {
+		for _, id := range idsOf[i] {
+			found[i] = append(found[i], shard.progress(time.Now(), id))
+		}
+	})
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	var all []Commit
+	var all []Progress
 	for i, err := range errs {
 		if err == nil {
 			all = append(all, found[i]...)
 		}
 	}
-	sorts.SortStableFunc(all, func(a, b Commit) int { return strings.Compare(a.Group, b.Group) })
+	sorts.SortFunc(all, func(a, b Progress) int { return strings.Compare(a.Group, b.Group) })
 	return all, nil
 }
 
@@ -107,18 +117,29 @@ func (s *Shard) infos() []Info {
 	return infos
 }
 
-func (s *Shard) commits(ids []string) []Commit {
-	var all []Commit
-	for _, id := range ids {
-		for _, k := range s.offsets.Keys(id) {
-			if c, ok := s.offsets.Get(k); ok {
-				all = append(all, Commit{
-					Group:          id,
-					TopicPartition: kafka.TopicPartition{Topic: k.Topic, Partition: k.Partition},
-					Offset:         c.Offset,
-				})
+func (s *Shard) progress(now time.Time, id string) Progress {
+	p := Progress{Group: id, Offsets: map[string]map[int32]kafka.Offset{}}
+	if g, err := find[*share.Group](s, share.Kind, id); err == nil {
+		p.Shared = g.Initialized()
+		for topicID := range p.Shared.Topics() {
+			if topic := s.modern.Image.TopicByID(topicID); topic != nil {
+				p.Offsets[topic.Name] = nil
 			}
 		}
+		return p
 	}
-	return all
+	if g, ok := s.groups[id]; ok && g.size() > 0 {
+		for _, topic := range g.Observe(now).Topics {
+			p.Offsets[topic] = nil
+		}
+	}
+	for _, k := range s.offsets.Keys(id) {
+		if c, ok := s.offsets.Get(k); ok {
+			if p.Offsets[k.Topic] == nil {
+				p.Offsets[k.Topic] = map[int32]kafka.Offset{}
+			}
+			p.Offsets[k.Topic][k.Partition] = c.Offset
+		}
+	}
+	return p
 }

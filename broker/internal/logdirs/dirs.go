@@ -117,7 +117,8 @@ func dirPaths(b *config.Broker) []string {
 }
 
 func lockDir(fsys vfs.FS, path string) (io.Closer, error) {
-	if err := fsys.MkdirAll(path, 0o755); err != nil {
+	// Other local users get no access, because records and the settings of connectors can be secret.
+	if err := fsys.MkdirAll(path, 0o750); err != nil {
 		return nil, newUnusableError(path, err)
 	}
 	lock, err := fsys.Lock(filepath.Join(path, LockFile))

@@ -108,7 +108,7 @@ type Sources struct {
 // Groups is the part of group.Service that the metrics read.
 type Groups interface {
 	Snapshot(ctx context.Context) (group.Snapshot, error)
-	Commits(ctx context.Context, ids []string) ([]group.Commit, error)
+	Progress(ctx context.Context, ids []string) ([]group.Progress, error)
 	Rebalances(t group.Type) int64
 }
 

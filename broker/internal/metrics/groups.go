@@ -1,12 +1,9 @@
 package metrics
 
 import (
-	"cmp"
 	"context"
-	"slices"
 
 	"moldau.dev/moldau/broker/internal/group"
-	"moldau.dev/moldau/broker/internal/share/sharestate"
 	"moldau.dev/moldau/internal/base/sorts"
 )
 
@@ -75,32 +72,24 @@ func (x *Exporter) writeGroups(ctx context.Context, e *exposition, s *Sources) (
 		left -= shown[i].Offsets
 		ids = append(ids, shown[i].ID)
 	}
-	commits, err := s.Groups.Commits(ctx, ids)
+	groups, err := s.Groups.Progress(ctx, ids)
 	if err != nil {
 		return omitted, omittedPartitions
 	}
-	var shared []sharestate.Position
+	var lags []lag
+	for i := range groups {
+		var skipped int
+		lags, skipped = appendLags(lags, s.Metadata.Image(), &groups[i], x.options.Limits.Partitions)
+		omittedPartitions += skipped
+	}
 	if s.Shares != nil {
-		// Skip a share group's offsets if a consumer group with the same ID has committed offsets, because both would
-		// produce the same series.
-		shared = slices.DeleteFunc(s.Shares.Positions(ctx), func(p sharestate.Position) bool {
-			_, taken := slices.BinarySearchFunc(commits, p.Group,
-				func(c group.Commit, id string) int { return cmp.Compare(c.Group, id) })
-			return taken
-		})
+		lags = appendShared(lags, s.Shares.Positions(ctx))
 	}
-	omittedPartitions += max(0, len(shared)-left)
-	shared = shared[:min(len(shared), left)]
-	for _, p := range shared {
-		commits = append(commits, group.Commit{Group: p.Group, TopicPartition: p.TopicPartition, Offset: p.First})
-	}
-	lags := x.computeLags(ctx, s, commits)
-	for i, p := range shared {
-		l := &lags[len(lags)-len(shared)+i]
-		l.records = max(0, l.records-p.Complete)
-	}
+	omittedPartitions += max(0, len(lags)-x.options.Limits.Partitions)
+	lags = lags[:min(len(lags), x.options.Limits.Partitions)]
+	x.measureLags(ctx, s, lags)
 	writeLags(e, lags)
-	writeQueues(e, shared, lags[len(lags)-len(shared):])
+	writeQueues(e, lags)
 	return omitted, omittedPartitions
 }
 

@@ -1,9 +1,11 @@
 package metrics
 
 import (
+	"cmp"
 	"context"
 	"maps"
-	"slices"
+	"math"
+	"sort"
 	"sync"
 	"time"
 
@@ -11,37 +13,98 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/group"
+	"moldau.dev/moldau/broker/internal/group/common"
+	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/metrics/timeseries"
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/broker/internal/share/sharestate"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/backlog"
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
 // lag is a group's lag in one partition.
 type lag struct {
-	*group.Commit
-	partition string // partition is the partition number as a label value.
-	// hasRecords is true if the lag as a number of records is known, which requires a response from the partition
-	// leader.
-	hasRecords bool
-	records    int64
-	// hasAge is true if the group's time lag is known. The time lag is the age of the oldest record that the group has
-	// not consumed.
+	group string
+	tp    kafka.TopicPartition
+	backlog.Position
+	// share is the stored state of a share partition. It is nil for other types of groups.
+	share *sharestate.Position
+	// isKnown is true if the partition's leader has reported the offsets of its log.
+	isKnown bool
+	// age is the age of the oldest waiting record. It is valid if hasAge is true.
 	hasAge bool
 	age    time.Duration
-	// deleted is the number of offsets that were deleted before the group had committed them.
-	deleted int64
 }
 
-// partitionEnd holds what is needed to compute consumer lag in a partition: its high watermark, and the timestamps of
-// the records at the groups' committed offsets.
+// appendLags appends the partitions of a group for which the group's coordinator reports the lag. If the result would
+// be longer than limit, it appends none of them and returns their number.
+//
+// The share coordinators report the partitions in which a share group has state. The group's coordinator reports the
+// others, which have been added to a topic while the group had no members.
+func appendLags(lags []lag, image *metadata.Image, g *group.Progress, limit int) (_ []lag, skipped int) {
+	before := len(lags)
+	for _, name := range sorts.SortedKeys(g.Offsets) {
+		topic := image.Topic(name)
+		if topic == nil {
+			continue
+		}
+		for index := range int32(topic.NumPartitions()) {
+			if g.Shared.Has(common.Partition{TopicID: topic.ID, Index: index}) {
+				continue
+			}
+			if len(lags) >= limit {
+				skipped++
+				continue
+			}
+			l := lag{group: g.Group, tp: kafka.TopicPartition{Topic: name, Partition: index}}
+			l.Offset = -1
+			if offset, ok := g.Offsets[name][index]; ok {
+				l.Offset = int64(offset)
+			}
+			if len(g.Shared) > 0 {
+				l.share = new(sharestate.Position)
+			}
+			lags = append(lags, l)
+		}
+	}
+	if skipped > 0 {
+		return lags[:before], skipped + len(lags) - before
+	}
+	return lags, 0
+}
+
+// appendShared appends share partitions to lags, which must be sorted by group and partition. It skips those that lags
+// has already, because a series must not be repeated. That happens while a partition is being initialized, and if a
+// consumer group has the ID of a former share group.
+func appendShared(lags []lag, positions []sharestate.Position) []lag {
+	sorted := lags
+	for i := range positions {
+		p := &positions[i]
+		_, isTaken := sort.Find(len(sorted), func(i int) int {
+			return cmp.Or(cmp.Compare(p.Group, sorted[i].group), p.TopicPartition.Compare(sorted[i].tp))
+		})
+		if !isTaken {
+			position := backlog.Position{Offset: int64(p.First), Complete: p.Complete}
+			lags = append(lags, lag{group: p.Group, tp: p.TopicPartition, Position: position, share: p})
+		}
+	}
+	return lags
+}
+
+// partitionEnd holds what is needed to compute consumer lag in a partition: the offsets of its log, and the timestamps
+// of the records at the groups' offsets.
 type partitionEnd struct {
+	// from holds the offsets of the groups, and lowest is the lowest of them. from may be left empty if no timestamps
+	// are needed.
 	from          observed.Offsets
+	lowest        int64
 	known         bool
 	highWatermark kafka.Offset
 	timestamps    observed.Timestamps
-	// logStart is 0 if it is unknown.
+	// logStart is read only if a group is below the high watermark.
 	logStart kafka.Offset
 	// denied is true if this broker's principal may not describe the topic on the partition leader.
 	denied bool
@@ -49,71 +112,82 @@ type partitionEnd struct {
 
 type partitionEnds map[kafka.TopicPartition]*partitionEnd
 
-// computeLags computes the lag of committed offsets by querying the partition leaders, which may be other brokers.
-func (x *Exporter) computeLags(ctx context.Context, s *Sources, commits []group.Commit) []lag {
+func newPartitionEnds(lags []lag) partitionEnds {
 	ends := partitionEnds{}
-	for i := range commits {
-		tp := commits[i].TopicPartition
-		if ends[tp] == nil {
-			ends[tp] = new(partitionEnd)
+	for i := range lags {
+		l := &lags[i]
+		if ends[l.tp] == nil {
+			ends[l.tp] = &partitionEnd{lowest: math.MaxInt64}
 		}
-		ends[tp].from = append(ends[tp].from, int64(commits[i].Offset))
+		ends[l.tp].lowest = min(ends[l.tp].lowest, l.Next())
 	}
-	x.findPartitionEnds(ctx, s, ends)
-	nowMs, all := x.options.Now().UnixMilli(), make([]lag, len(commits))
-	for i := range commits {
-		c := &commits[i]
-		t := ends[c.TopicPartition]
-		l := lag{
-			Commit:     c,
-			partition:  itoa(int(c.TopicPartition.Partition)),
-			hasRecords: t.known,
-			records:    max(0, int64(t.highWatermark-c.Offset)),
-		}
-		if c.Offset >= 0 {
-			l.deleted = max(0, int64(t.logStart-c.Offset))
-		}
-		if l.records == 0 {
-			l.hasAge = t.known
-		} else if timestamp, ok := t.timestamps[int64(c.Offset)]; ok {
-			l.hasAge, l.age = true, time.Duration(max(0, nowMs-timestamp))*time.Millisecond
-		}
-		all[i] = l
-	}
-	return all
+	return ends
 }
 
-// GroupLags returns the total lag of groups that this broker coordinates, without reading any log. It implements
-// timeseries.Sources.Lags, and must be called only after the groups and replicas have been attached.
+func (l *lag) setEnd(t *partitionEnd) {
+	l.isKnown, l.LogStartOffset, l.HighWatermark = t.known, int64(t.logStart), int64(t.highWatermark)
+}
+
+// measureLags completes the lags by querying the partition leaders, which may be other brokers.
+func (x *Exporter) measureLags(ctx context.Context, s *Sources, lags []lag) {
+	ends := newPartitionEnds(lags)
+	for i := range lags {
+		t := ends[lags[i].tp]
+		t.from = append(t.from, lags[i].Offset)
+	}
+	x.findPartitionEnds(ctx, s, ends)
+	now := x.options.Now()
+	for i := range lags {
+		l := &lags[i]
+		l.setEnd(ends[l.tp])
+		if l.isKnown && l.Lag() > 0 {
+			l.age, l.hasAge = ends[l.tp].timestamps.Age(l.Offset, now)
+		} else {
+			l.hasAge = l.isKnown
+		}
+	}
+}
+
+// maxSampledPartitions limits the partitions of all groups in one call of GroupLags.
+const maxSampledPartitions = 1 << 18
+
+// GroupLags returns the total lag of groups that this broker coordinates, without reading any log. It leaves out share
+// groups, and groups whose lag is unknown. It implements timeseries.Sources.Lags, and must be called only after the
+// groups and replicas have been attached.
 func (x *Exporter) GroupLags(ctx context.Context, ids []string) (map[string]timeseries.Lag, error) {
 	s := x.currentSources()
-	commits, err := s.Groups.Commits(ctx, ids)
+	groups, err := s.Groups.Progress(ctx, ids)
 	if err != nil {
 		return nil, err
 	}
-	ends := partitionEnds{}
-	for _, c := range commits {
-		ends[c.TopicPartition] = new(partitionEnd)
+	var lags []lag
+	for i := range groups {
+		if len(groups[i].Shared) == 0 {
+			lags, _ = appendLags(lags, s.Metadata.Image(), &groups[i], maxSampledPartitions)
+		}
 	}
+	ends := newPartitionEnds(lags)
 	x.findPartitionEnds(ctx, &s, ends)
-	lags, unknown := map[string]timeseries.Lag{}, map[string]bool{}
-	for _, c := range commits {
-		end, total := ends[c.TopicPartition], lags[c.Group]
-		if end.denied {
+	totals, unknown := map[string]timeseries.Lag{}, map[string]bool{}
+	for i := range lags {
+		l := &lags[i]
+		l.setEnd(ends[l.tp])
+		if ends[l.tp].denied {
 			err = kerr.TopicAuthorizationFailed
 		}
-		if !end.known {
-			unknown[c.Group] = true
+		if !l.isKnown {
+			unknown[l.group] = true
 		}
-		total.Records += max(0, int64(end.highWatermark-c.Offset))
-		// The commits of a group are sorted by topic.
-		if n := len(total.Topics); n == 0 || total.Topics[n-1] != c.TopicPartition.Topic {
-			total.Topics = append(total.Topics, c.TopicPartition.Topic)
+		total := totals[l.group]
+		total.Records += l.Lag()
+		// The partitions of a group are sorted by topic.
+		if n := len(total.Topics); n == 0 || total.Topics[n-1] != l.tp.Topic {
+			total.Topics = append(total.Topics, l.tp.Topic)
 		}
-		lags[c.Group] = total
+		totals[l.group] = total
 	}
-	maps.DeleteFunc(lags, func(id string, _ timeseries.Lag) bool { return unknown[id] })
-	return lags, err
+	maps.DeleteFunc(totals, func(id string, _ timeseries.Lag) bool { return unknown[id] })
+	return totals, err
 }
 
 // findPartitionEnds queries all partition leaders in parallel, until they respond or ctx is canceled.
@@ -140,7 +214,7 @@ func (x *Exporter) findPartitionEnds(ctx context.Context, s *Sources, ends parti
 
 func (all partitionEnds) readLocal(replicas *replica.Manager) {
 	for tp, t := range all {
-		if r, err := replicas.Replica(tp); err == nil {
+		if r, err := replicas.Replica(tp); err == nil && r.Log().Offline() == nil {
 			t.known, t.highWatermark, t.logStart = true, r.Log().HighWatermark(), r.Log().LogStartOffset()
 			t.timestamps = replicas.Timestamps(tp, t.from)
 		}
@@ -159,13 +233,13 @@ func (all partitionEnds) fetchRemote(ctx context.Context, brokers *peer.Client, 
 	}
 	lagging := partitionEnds{}
 	for tp, t := range all {
-		if t.known && len(t.from) > 0 && slices.Min(t.from) < int64(t.highWatermark) {
-			lagging[tp] = t
+		if t.known && t.lowest < int64(t.highWatermark) {
+			t.known, lagging[tp] = false, t
 		}
 	}
 	for t, p := range lagging.listOffsets(ctx, brokers, leader, replica.EarliestTimestamp) {
 		if p.ErrorCode == 0 {
-			t.logStart = kafka.Offset(p.Offset)
+			t.known, t.logStart = true, kafka.Offset(p.Offset)
 		}
 	}
 }
@@ -211,12 +285,12 @@ func writeLags(e *exposition, all []lag) {
 		e.begin(which)
 		for i := range all {
 			if v, ok := value(&all[i]); ok {
-				e.sample(v, all[i].Group, all[i].TopicPartition.Topic, all[i].partition)
+				e.sample(v, all[i].group, all[i].tp.Topic, itoa(int(all[i].tp.Partition)))
 			}
 		}
 	}
-	each(groupOffset, func(l *lag) (float64, bool) { return float64(l.Offset), true })
-	each(groupLag, func(l *lag) (float64, bool) { return float64(l.records), l.hasRecords })
+	each(groupOffset, func(l *lag) (float64, bool) { return float64(l.Offset), l.Offset >= 0 })
+	each(groupLag, func(l *lag) (float64, bool) { return float64(l.Lag()), l.isKnown })
 	each(groupLagSeconds, func(l *lag) (float64, bool) { return l.age.Seconds(), l.hasAge })
-	each(groupDeleted, func(l *lag) (float64, bool) { return float64(l.deleted), l.deleted > 0 })
+	each(groupDeleted, func(l *lag) (float64, bool) { return float64(l.Deleted()), l.Deleted() > 0 })
 }

@@ -4,7 +4,6 @@ import (
 	"strconv"
 
 	"moldau.dev/moldau/broker/internal/share"
-	"moldau.dev/moldau/broker/internal/share/sharestate"
 )
 
 // writeShares writes the share group metrics of this broker, with series for at most limit share partitions.
@@ -53,21 +52,20 @@ func writeShares(e *exposition, s *share.Service, limit int) {
 	})
 }
 
-// writeQueues writes the stored state of the share partitions that this broker coordinates. lags has an element for
-// each position.
-func writeQueues(e *exposition, positions []sharestate.Position, lags []lag) {
-	each := func(metric id, of func(i int) (int64, bool)) {
+// writeQueues writes the stored state of the share partitions among lags.
+func writeQueues(e *exposition, lags []lag) {
+	each := func(metric id, of func(l *lag) (int64, bool)) {
 		e.begin(metric)
-		for i, l := range lags {
-			if value, ok := of(i); ok {
-				e.sample(float64(value), l.Group, l.TopicPartition.Topic, l.partition)
+		for i := range lags {
+			if l := &lags[i]; l.share != nil {
+				if value, ok := of(l); ok {
+					e.sample(float64(value), l.group, l.tp.Topic, itoa(int(l.tp.Partition)))
+				}
 			}
 		}
 	}
-	each(shareDue, func(i int) (int64, bool) {
-		return max(0, lags[i].records-positions[i].Retrying), lags[i].hasRecords
-	})
-	each(shareRetrying, func(i int) (int64, bool) { return positions[i].Retrying, true })
-	each(shareExpired, func(i int) (int64, bool) { return positions[i].Totals.Expired, true })
-	each(shareDeadLetters, func(i int) (int64, bool) { return positions[i].Totals.DeadLetters, true })
+	each(shareDue, func(l *lag) (int64, bool) { return max(0, l.Lag()-l.share.Retrying), l.isKnown })
+	each(shareRetrying, func(l *lag) (int64, bool) { return l.share.Retrying, true })
+	each(shareExpired, func(l *lag) (int64, bool) { return l.share.Totals.Expired, true })
+	each(shareDeadLetters, func(l *lag) (int64, bool) { return l.share.Totals.DeadLetters, true })
 }

@@ -1292,12 +1292,14 @@ var metrics = [numMetrics]metric{
 	groupState:   {"moldau_group_state", []string{"group", "state"}, gauge, "Current state of the group; always 1."},
 	groupMembers: {"moldau_group_members", []string{"group"}, gauge, "Members of the group."},
 	groupOffset: groupPartition("offset",
-		"Committed offset. For a share group, the first offset whose delivery is not complete."),
+		"Committed offset. For a share group, the first offset whose delivery is not complete. Absent if the group "+
+			"has no offset in the partition."),
 	groupLag: groupPartition("lag",
-		"Records between the committed offset and the high watermark, excluding records that a share group has "+
-			"completed."),
+		"Offsets in the log that the group has not committed, or that a share group has not completed. In a "+
+			"partition without a committed offset, all offsets count. Absent if the leader does not respond."),
 	groupLagSeconds: groupPartition("lag_seconds",
-		"Age of the first record at or after the committed offset, based on its timestamp; 0 if there is no lag."),
+		"Age of the oldest record that counts toward the lag, based on its timestamp. It is 0 if there is no lag, or "+
+			"if only transaction markers and aborted records wait."),
 	groupDeleted: groupPartition("deleted_offsets",
 		"Offsets between the committed offset and the start of the log, which the group will skip. Absent if there "+
 			"are none."),

@@ -88,7 +88,7 @@ func (p *partition) writeToDLQ(dead []sharepartition.DeadLetters) {
 // tryWrite makes one attempt to write the records to the dead-letter queue, resuming where the previous attempt failed.
 func (b *dlqWriter) tryWrite(dead []sharepartition.DeadLetters) error {
 	group := b.opts.GroupConfig(b.key.Group)
-	if err := b.authorize(group); err != nil {
+	if err := b.authorize(group, b.replica.TopicPartition().Topic); err != nil {
 		return err
 	}
 	if err := b.findQueue(group.DeadLetterQueueTopicName); err != nil {
@@ -118,7 +118,7 @@ var errAuthorDenied = errors.New("the author of the group's dead-letter settings
 // authorize checks that the author of the group's settings could move the records without the broker. It runs for each
 // write, because the group can subscribe to more topics, and the author can lose permissions. Settings from before the
 // cluster had an authorizer, or from an earlier release, have no author.
-func (b *dlqWriter) authorize(group *config.Group) error {
+func (s *Service) authorize(group *config.Group, source string) error {
 	author := group.Queue.DeadLetterAuthor
 	if author.Principal == "" || group.DeadLetterQueueTopicName == "" {
 		return nil
@@ -128,7 +128,7 @@ func (b *dlqWriter) authorize(group *config.Group) error {
 			Principal: author.Principal, Host: author.Host, Operation: op,
 			Resource: acl.Resource{Type: kmsg.ACLResourceTypeTopic, Name: topic},
 		}
-		if !b.opts.Decide(action).Allowed {
+		if !s.opts.Decide(action).Allowed {
 			return fmt.Errorf("%w: %s needs %v on the topic %s", errAuthorDenied, author.Principal, op, topic)
 		}
 		return nil
@@ -137,13 +137,47 @@ func (b *dlqWriter) authorize(group *config.Group) error {
 	if group.DeadLetterQueueCopyRecordEnable {
 		onSource = kmsg.ACLOperationRead
 	}
-	return cmp.Or(check(onSource, b.replica.TopicPartition().Topic),
-		check(kmsg.ACLOperationWrite, group.DeadLetterQueueTopicName))
+	return cmp.Or(check(onSource, source), check(kmsg.ACLOperationWrite, group.DeadLetterQueueTopicName))
 }
 
 // awaitAuthorization returns when the author has the permissions, or after retryTimeout.
 func (b *dlqWriter) awaitAuthorization() {
-	retry(b.ctx, func() bool { return b.authorize(b.opts.GroupConfig(b.key.Group)) == nil })
+	source := b.replica.TopicPartition().Topic
+	retry(b.ctx, func() bool { return b.authorize(b.opts.GroupConfig(b.key.Group), source) == nil })
+}
+
+// DeadLetterProblem tells why the dead letters from a topic cannot be written with the group's current settings and the
+// current ACLs. It returns "" if they can, or if the group has no dead-letter topic.
+func (s *Service) DeadLetterProblem(group, source string) string {
+	settings := s.opts.GroupConfig(group)
+	name := settings.DeadLetterQueueTopicName
+	if name == "" {
+		return ""
+	}
+	if err := s.authorize(settings, source); err != nil {
+		return fmt.Sprintf("failed records wait, because %v; grant the permission, or let a user who has it set %s",
+			err, config.DeadLetterAuthorKey)
+	}
+	if err := s.checkQueue(name); err != nil {
+		return fmt.Sprintf("dead letters for %s are dropped: %v", name, err)
+	}
+	return ""
+}
+
+// checkQueue returns an error unless a topic accepts dead letters, or may be created for them.
+func (s *Service) checkQueue(name string) error {
+	broker, exists := s.opts.Config(), s.opts.Replicas.Image().Topic(name) != nil
+	switch {
+	case name == "" || strings.HasPrefix(name, "__") || !strings.HasPrefix(name, broker.DeadLetterQueueTopicNamePrefix):
+		return fmt.Errorf("errors.deadletterqueue.topic.name of the group must begin with %q",
+			broker.DeadLetterQueueTopicNamePrefix)
+	case !exists && !broker.DeadLetterQueueAutoCreateTopicsEnable:
+		return errors.New(
+			"the topic does not exist; create it, or set errors.deadletterqueue.auto.create.topics.enable")
+	case exists && !s.opts.TopicConfig(name).DeadLetterQueueGroupEnable:
+		return errors.New("the topic must have errors.deadletterqueue.group.enable=true")
+	}
+	return nil
 }
 
 // canAdd reports whether there is another record to write to the dead-letter queue, and the current batch has room for
@@ -151,16 +185,7 @@ func (b *dlqWriter) awaitAuthorization() {
 func (b *dlqWriter) canAdd() bool { return len(b.pending) > 0 && !b.full }
 
 func (b *dlqWriter) findQueue(name string) error {
-	broker := b.opts.Config()
-	switch {
-	case name == "" || strings.HasPrefix(name, "__") || !strings.HasPrefix(name, broker.DeadLetterQueueTopicNamePrefix):
-		return fmt.Errorf("errors.deadletterqueue.topic.name of the group must begin with %q",
-			broker.DeadLetterQueueTopicNamePrefix)
-	case b.opts.Replicas.Image().Topic(name) != nil:
-	case !broker.DeadLetterQueueAutoCreateTopicsEnable:
-		return errors.New(
-			"the topic does not exist; create it, or set errors.deadletterqueue.auto.create.topics.enable")
-	default:
+	if b.checkQueue(name) == nil && b.opts.Replicas.Image().Topic(name) == nil {
 		err := b.opts.CreateTopic(b.ctx, name, "errors.deadletterqueue.group.enable", "true", "message.timestamp.type",
 			"CreateTime")
 		if _, rejected := errors.AsType[*kerr.Error](err); rejected && !errors.Is(err, kerr.InvalidReplicationFactor) {
@@ -172,14 +197,14 @@ func (b *dlqWriter) findQueue(name string) error {
 		}
 	}
 	b.queue = b.opts.Replicas.Image().Topic(name)
+	if err := b.checkQueue(name); err != nil {
+		return err
+	}
 	if b.queue == nil {
 		return kerr.UnknownTopicOrPartition
 	}
 	topic := b.opts.TopicConfig(name)
 	b.maxBatchSize = min(topic.MaxMessageBytes, topic.SegmentBytes)
-	if !topic.DeadLetterQueueGroupEnable {
-		return errors.New("the topic must have errors.deadletterqueue.group.enable=true")
-	}
 	return nil
 }
 

@@ -120,6 +120,7 @@ func (a *applyCommand) run(ctx context.Context, s *session, _ []string) error {
 		return reportProblems(s.env, err)
 	}
 	plan.Warnings = append(plan.Warnings, a.pruneWarnings(ctx, s, plan)...)
+	plan.Warnings = append(plan.Warnings, a.growthWarnings(ctx, s, plan)...)
 	for _, warning := range plan.Warnings {
 		s.env.Notef("moldau: %s", warning)
 	}
@@ -164,6 +165,19 @@ func (a *applyCommand) pruneWarnings(ctx context.Context, s *session, plan *mani
 		return n.Kind == flow.Connector && deleted["connector "+n.Name]
 	}
 	return flowServices{a.services.worker, a.services.sql}.deletionWarnings(ctx, s, topics, isDeleted)
+}
+
+// growthWarnings names the consequences of the partitions that the plan adds to existing topics.
+func (a *applyCommand) growthWarnings(ctx context.Context, s *session, plan *manifest.Plan) []string {
+	var topics []string
+	for _, change := range plan.Changes {
+		for _, detail := range change.Details {
+			if change.Kind == manifest.Topics && change.Action == manifest.Update && detail.Field == "partitions" {
+				topics = append(topics, strings.TrimPrefix(change.Resource, "topic "))
+			}
+		}
+	}
+	return flowServices{a.services.worker, a.services.sql}.growthWarnings(ctx, s, topics)
 }
 
 func (a *applyCommand) showAndConfirm(ctx context.Context, s *session, plan *manifest.Plan) error {

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"fmt"
 	"strconv"
 	"strings"
 
@@ -24,6 +25,7 @@ registered node must support the new levels. Either all levels change or none.
 
 Do this only when all nodes run the new version and you no longer want to roll back.
 Most levels of metadata.version cannot be lowered again, and neither can kraft.version.
+At a terminal the command therefore asks for confirmation. Elsewhere it needs -y.
 
 --release leaves out kraft.version, which turns a static quorum into a dynamic one.`,
 		Example: `  moldau cluster features upgrade --release 4.4 --dry-run
@@ -50,6 +52,8 @@ format of the metadata, and kraft.version cannot be lowered at all.`,
 type featureUpdate struct {
 	admin.FeatureUpdate
 	release string
+	// confirm is nil for a downgrade, which an upgrade can undo.
+	confirm *cmdline.Confirmation
 }
 
 // withFeatureUpdate adds the flags and the implementation to the command upgrade or downgrade.
@@ -57,6 +61,9 @@ func (t *commandGroup) withFeatureUpdate(direction admin.UpgradeType, cmd *cobra
 	u := &featureUpdate{FeatureUpdate: admin.FeatureUpdate{Type: direction}}
 	cmd.Flags().StringVar(&u.release, "release", "", "use the levels of this Kafka `version`, such as 4.4")
 	cmd.Flags().BoolVar(&u.DryRun, "dry-run", false, "check and show the changes, but do not make them")
+	if direction == admin.Upgrade {
+		u.confirm = cmdline.NewConfirmation(t.env, cmd)
+	}
 	cmd.Args = cobra.ArbitraryArgs
 	cmdline.Check(cmd, u.parse)
 	cmd.RunE = t.run(u.run)
@@ -109,6 +116,11 @@ func (u *featureUpdate) run(ctx context.Context, s *session, _ []string) error {
 		}
 		u.Levels = u.applicableLevels(features)
 	}
+	if u.confirm != nil && !u.DryRun {
+		if err := u.confirmUpgrade(ctx, s); err != nil {
+			return err
+		}
+	}
 	changes, err := s.admin.UpdateFeatures(ctx, u.FeatureUpdate)
 	if err != nil {
 		return err
@@ -126,6 +138,22 @@ func (u *featureUpdate) run(ctx context.Context, s *session, _ []string) error {
 		}
 		return table.Write()
 	})
+}
+
+// confirmUpgrade has the controller check the upgrade, and prompts for confirmation if a level would change.
+func (u *featureUpdate) confirmUpgrade(ctx context.Context, s *session) error {
+	check := u.FeatureUpdate
+	check.DryRun = true
+	changes, err := s.admin.UpdateFeatures(ctx, check)
+	if err != nil || len(changes) == 0 {
+		return err
+	}
+	var steps []string
+	for _, c := range changes {
+		steps = append(steps, fmt.Sprintf("%s from %d to %d", c.Feature, c.From, c.To))
+	}
+	return u.confirm.Ask(ctx, "Not every level can be lowered again, and a binary without the new levels cannot "+
+		"join the cluster.\nRaise %s?", strings.Join(steps, ", "))
 }
 
 // applicableLevels returns the levels of the release that change a feature of the cluster in the command's direction.

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/base/verdict"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka/extension/operations"
@@ -27,9 +29,11 @@ func (t *commandGroup) newClusterHealth() *cobra.Command {
 controllers, every broker is unfenced, responds and has current metadata, every partition
 has a working leader and all replicas in sync, and no disk is full. Replicas that a move
 is still copying do not count. The exit code is 1 if the cluster is unhealthy or
-unreachable, or if a part of the check fails. 'moldau cluster status' shows details.
+unreachable. Otherwise it is 4 if the health is unknown, because a part of the check has
+failed or you lack Describe on the cluster or on a topic. 'moldau cluster status' shows
+details.
 
-With --wait the check is repeated until the cluster is healthy. Use this in scripts that
+With --wait the check is repeated until it finds no problem. Use this in scripts that
 start a cluster.`,
 		Example: `  moldau cluster health
   moldau cluster health --wait 30s && ./run-tests`,
@@ -52,9 +56,22 @@ start a cluster.`,
 		if err := t.out.Write(h, func() error { return healthFacts(t.env, h).Write() }); err != nil {
 			return err
 		}
-		return h.Err()
+		return healthError(h)
 	}
 	return cmd
+}
+
+// healthError returns the error with which a command reports the health, or nil if the cluster is healthy.
+func healthError(h *admin.ClusterHealth) error {
+	switch h.Verdict.Result {
+	case verdict.Proven:
+		return nil
+	case verdict.Disproven:
+		return h.Err()
+	default:
+		unknown := errors.New("the health of the cluster is unknown: " + h.Verdict.Reason)
+		return cmdline.Incomplete(cmp.Or(h.Err(), unknown))
+	}
 }
 
 // awaitResult implements the flag --wait. It calls read until problem accepts the result or wait has elapsed, and
@@ -134,29 +151,25 @@ func (p *healthPoller) read(
 	return p.last, p.err
 }
 
-// healthyText returns the text for a cluster in which the check has found no problem.
-func healthyText(env *cmdline.Env, h *admin.ClusterHealth) string {
-	if h.Restricted {
-		return env.Warn("no problem visible; checking the quorum and the disks needs Describe on the cluster")
-	}
-	return env.Good("ok")
-}
-
 // healthSummary formats the health of the cluster as one line.
 func healthSummary(env *cmdline.Env, h *admin.ClusterHealth) string {
-	if h.Healthy {
-		return healthyText(env, h)
+	switch h.Verdict.Result {
+	case verdict.Proven:
+		return env.Good("ok")
+	case verdict.Disproven:
+		return env.Bad(strings.Join(h.Problems(), ", "))
+	default:
+		return env.Warn("unknown: " + h.Verdict.Reason)
 	}
-	return env.Bad(strings.Join(h.Problems(), ", "))
 }
 
 func healthFacts(env *cmdline.Env, h *admin.ClusterHealth) *cmdline.Facts {
 	facts := cmdline.NewFacts(env)
-	state := env.Bad("unhealthy")
+	state := env.Warn("unknown")
 	if h.Healthy {
-		state = healthyText(env, h)
-	} else if !h.HasFault() {
-		state = env.Bad("unknown")
+		state = env.Good("ok")
+	} else if h.HasFault() {
+		state = env.Bad("unhealthy")
 	}
 	facts.Add("Health", state)
 	facts.Add("Controller", formatOptional(h.Controller))

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"moldau.dev/moldau/internal/base/verdict"
+	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/admin"
 )
 
@@ -33,6 +35,18 @@ func TestFullHealthChecksArePacedByTheSizeOfTheCluster(t *testing.T) {
 		}
 		if cluster.checks != want {
 			t.Errorf("%d replicas: %d full checks in a minute, want %d", replicas, cluster.checks, want)
+		}
+	}
+}
+
+func TestExitCodeFollowsTheVerdictOnHealth(t *testing.T) {
+	for want, h := range map[int]admin.ClusterHealth{
+		cmdline.ExitOK:         {Verdict: verdict.Verdict{Result: verdict.Proven}},
+		cmdline.ExitFailure:    {Verdict: verdict.Verdict{Result: verdict.Disproven}, Fenced: []int32{1}},
+		cmdline.ExitIncomplete: {Restricted: true},
+	} {
+		if got := cmdline.ExitCode(healthError(&h)); got != want {
+			t.Errorf("%+v: got the exit code %d, want %d", h, got, want)
 		}
 	}
 }

@@ -21,7 +21,8 @@ func (t *commandGroup) newClusterMayStop() *cobra.Command {
 		Long: `Ask the active controller whether a node may stop. It may if no other node is restarting,
 every partition keeps min.insync.replicas without it, and the metadata quorum keeps its
 majority. Partitions and quorums that are too small ever to meet this do not count.
-The exit code is 0 if the node may stop, and 1 if it may not or the cluster is unreachable.
+The exit code is 0 if the node may stop, 1 if it may not, and 4 if the controller has not
+decided, for example because it is unreachable or has denied the request.
 
 The command does not stop the node. If the node may stop, the controller refuses all
 other nodes until this node has restarted and caught up, for at most one minute.
@@ -40,7 +41,7 @@ A node with moldau.shutdown.wait.ms asks the same question itself when it is tol
 		d, err := awaitResult(t, cmd, wait, stopRefusal,
 			func(ctx context.Context, s *session) (*admin.StopDecision, error) { return s.admin.MayStop(ctx, req) })
 		if err != nil {
-			return err
+			return cmdline.Incomplete(err)
 		}
 		if err := t.out.Write(d, func() error { return t.printStopDecision(d) }); err != nil {
 			return err

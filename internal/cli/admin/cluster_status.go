@@ -19,8 +19,8 @@ func (t *commandGroup) newClusterStatus() *cobra.Command {
 		Use:   "status",
 		Short: "Show nodes, quorum and problems, and exit with 1 if the cluster is unhealthy",
 		Long: `Show the whole cluster on one page: its health, every node with its role and partitions,
-and the unhealthy partitions. The exit code is 1 if the cluster is unhealthy, as with
-'moldau cluster health'.
+and the unhealthy partitions. The exit code is 1 if the cluster is unhealthy, and 4 if
+its health is unknown, as with 'moldau cluster health'.
 
 LEADERS counts the partitions that a broker leads. PREFERRED counts those that it leads
 when all brokers are up; 'moldau partitions elect' restores them. LAG is the number of
@@ -38,7 +38,7 @@ func clusterStatus(ctx context.Context, s *session, _ []string) error {
 	if err != nil {
 		return err
 	}
-	return cmp.Or(s.out.Write(status, func() error { return s.writeStatus(status) }), status.Health.Err())
+	return cmp.Or(s.out.Write(status, func() error { return s.writeStatus(status) }), healthError(status.Health))
 }
 
 func (s *session) writeStatus(c *admin.ClusterStatus) error {

@@ -77,8 +77,11 @@ has the status of each partition.`,
 				if !d.NextDue.IsZero() {
 					next = human.Time(d.NextDue)
 				}
-				table.Row(d.Topic, d.Target, formatKnown(d.Waiting), formatKnown(d.Limit), next,
-					flow.FormatAge(d.OverdueMs))
+				waiting, overdue := formatKnown(d.Waiting), flow.FormatAge(d.OverdueMs)
+				if d.IsPartial {
+					waiting, overdue = "", ""
+				}
+				table.Row(d.Topic, d.Target, waiting, formatKnown(d.Limit), next, overdue)
 			}
 			defer s.noteDelayProblems(topics)
 			return cmp.Or(s.out.Write(topics, table.Write), err)

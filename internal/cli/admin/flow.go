@@ -158,13 +158,30 @@ func gatherFlow(ctx context.Context, s *session, sources flow.Sources) *flow.Gra
 // deletionWarnings names what would break if the topics were deleted. isDeleted selects what is deleted with them.
 func (f flowServices) deletionWarnings(
 	ctx context.Context, s *session, topics []string, isDeleted func(*flow.Node) bool,
+) []string {
+	return f.warnings(ctx, s, topics, func(g *flow.Graph, topic string) []string { return g.Impact(topic, isDeleted) })
+}
+
+// growthWarnings names the consequences of adding partitions to the topics.
+func (f flowServices) growthWarnings(ctx context.Context, s *session, topics []string) []string {
+	if len(topics) == 0 {
+		return nil
+	}
+	const keys = "New partitions cannot be removed, and most keys move to another partition. Consumers can then " +
+		"receive\nthe records of a key out of order, and compaction keeps the key's last record in its old partition."
+	return append([]string{keys}, f.warnings(ctx, s, topics, (*flow.Graph).GrowthImpact)...)
+}
+
+// warnings lists the impact of a change on each topic, and then the parts of the data flow that are unknown.
+func (f flowServices) warnings(
+	ctx context.Context, s *session, topics []string, impactOn func(g *flow.Graph, topic string) []string,
 ) (warnings []string) {
 	if len(topics) == 0 {
 		return nil
 	}
 	graph := gatherFlow(ctx, s, f.sources(s))
 	for _, topic := range topics {
-		if impact := graph.Impact(topic, isDeleted); len(impact) > 0 {
+		if impact := impactOn(graph, topic); len(impact) > 0 {
 			warnings = append(warnings, "Topic "+topic+" is in use:\n  "+strings.Join(impact, "\n  "))
 		}
 	}

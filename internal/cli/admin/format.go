@@ -49,7 +49,7 @@ func formatKnownSize(n int64) string {
 	return human.Bytes(n)
 }
 
-func formatOptional[N int16 | int32 | int64](n *N) string {
+func formatOptional[N int | int16 | int32 | int64](n *N) string {
 	if n == nil || *n < 0 {
 		return ""
 	}

@@ -72,7 +72,11 @@ func (s *session) writeGroup(g admin.GroupDescription) error {
 		facts.Add("Epoch", g.GroupEpoch)
 	}
 	facts.Add("Coordinator", g.Coordinator)
-	facts.Add("Members", len(g.Members))
+	if g.IsHidden {
+		facts.Add("Members", "unknown, because you may not describe all topics of the group")
+	} else {
+		facts.Add("Members", len(g.Members))
+	}
 	facts.Add("Lag", formatOptional(g.Lag))
 	if err := facts.Write(); err != nil || len(g.Partitions) == 0 {
 		return err

@@ -22,7 +22,8 @@ of the regular expressions.
 
 LAG is the number of offsets between the committed offset and the end of the log,
 summed over all partitions of the group's topics. In a partition without a committed
-offset, all offsets count as lag.`,
+offset, all offsets count as lag. MEMBERS and LAG are "-" if they are unknown, for
+example because a partition has no leader, or you may not describe the group.`,
 		Example: `  moldau groups list
   moldau groups list 'billing-.*' --state Stable,Empty
   moldau groups list -q --type classic`,
@@ -73,7 +74,8 @@ func (l *groupsList) run(ctx context.Context, s *session, args []string) error {
 	return cmp.Or(s.out.Write(rows, func() error {
 		table := cmdline.NewTable(s.env, "~GROUP", "TYPE", "STATE", ">MEMBERS", ">LAG", ">COORDINATOR")
 		for _, r := range rows {
-			table.Row(r.Group, r.Type, s.paintState(r.State), r.Members, formatOptional(r.Lag), r.Coordinator)
+			table.Row(r.Group, r.Type, s.paintState(r.State), formatOptional(r.Members), formatOptional(r.Lag),
+				r.Coordinator)
 		}
 		return table.Write()
 	}), err)

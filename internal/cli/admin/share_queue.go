@@ -28,7 +28,9 @@ func (t *commandGroup) newShareStatus() *cobra.Command {
   Expired    were skipped because of their age or their expires-at header
   Dead       are in the dead-letter topic, and have not been redriven
 
-Oldest is the age of the oldest record that is waiting, in flight or retrying.`,
+Oldest is the age of the oldest record that is waiting, in flight or retrying. Dead is
+unknown while the settings or the ACLs keep the brokers from writing dead letters, and the
+command then prints the reason.`,
 		Example:           "  moldau share status workers\n  moldau share status workers -o json",
 		Args:              cmdline.Args(1, 1),
 		ValidArgsFunction: t.conn.CompleteGroups,
@@ -46,7 +48,11 @@ func shareStatus(ctx context.Context, s *session, args []string) error {
 		Dead *int64 `json:"dead"`
 	}{QueueStatus: q}
 	req := admin.ListDeadLettersRequest{DeadLetterSelection: admin.DeadLetterSelection{Group: q.Group}, Limit: 1}
-	if letters, err := s.admin.ListDeadLetters(ctx, req); err == nil {
+	if len(q.DeadLetterProblems) > 0 {
+		for _, problem := range q.DeadLetterProblems {
+			s.env.Notef("moldau: %s", cmdline.Printable(problem))
+		}
+	} else if letters, err := s.admin.ListDeadLetters(ctx, req); err == nil {
 		status.Dead = new(int64(letters.Dead))
 	} else if !errors.Is(err, admin.ErrNoDeadLetterTopic) {
 		s.env.Notef("moldau: the dead letters are unknown: %v", err)
@@ -54,13 +60,17 @@ func shareStatus(ctx context.Context, s *session, args []string) error {
 	facts := cmdline.NewFacts(s.env)
 	facts.Add("Group", s.env.Bold(q.Group))
 	facts.Add("Topics", strings.Join(q.Topics, ", "))
-	facts.Add("Waiting", formatKnown(q.Waiting))
-	facts.Add("In flight", formatKnown(q.InFlight))
-	facts.Add("Retrying", formatKnown(q.Retrying))
+	facts.Add("Waiting", formatOptional(q.Waiting))
+	facts.Add("In flight", formatOptional(q.InFlight))
+	facts.Add("Retrying", formatOptional(q.Retrying))
 	facts.Add("Scheduled", formatOptional(q.Scheduled))
 	facts.Add("Expired", formatOptional(q.Expired))
 	facts.Add("Dead", s.paintLag(status.Dead))
-	facts.Add("Oldest", flow.FormatAge(q.OldestAgeMs))
+	var oldest string
+	if q.OldestAgeMs != nil {
+		oldest = flow.FormatAge(*q.OldestAgeMs)
+	}
+	facts.Add("Oldest", oldest)
 	defer s.noteDelayProblems(q.DelayTopics)
 	return cmp.Or(s.out.Write(status, facts.Write), err)
 }

@@ -38,8 +38,9 @@ were stored as raw bytes. In a table of upserts, ROWS includes replaced and dele
 until maintenance removes them, and is marked with <= until then.
 
 STATE is ok, pending until the table is created, failing if a broker cannot write to the
-table, diverged if a table of upserts has applied changes that its topic has lost, or
-'holds retention' if expired records are kept because the table lacks them.`,
+table, diverged if a table of upserts has applied changes that its topic has lost,
+'holds retention' if expired records are kept because the table lacks them, or unknown if
+the leader of a partition does not respond.`,
 		Example: `  moldau tables list
   moldau tables list -o json | jq '.[] | select(.state != "ok")'`,
 		Args: cmdline.Args(0, 0),
@@ -63,8 +64,12 @@ func (s *session) writeTables(tables []admin.Table) error {
 		"~TOPIC", "MODE", ">ROWS", ">SIZE", ">FILES", ">ERROR-ROWS", ">LAG", ">LAG-TIME", "STATE")
 	var notes []string
 	for _, t := range tables {
+		lag, lagTime := formatKnown(t.LagRecords), wholeSeconds(t.LagMs)
+		if t.IsPartial {
+			lag, lagTime = "", ""
+		}
 		list.Row(t.Topic, t.Mode, rowCount(&t), human.Bytes(t.SizeBytes), t.DataFiles+t.DeleteFiles, t.ErrorRows,
-			t.LagRecords, wholeSeconds(t.LagMs), s.tableState(t.State))
+			lag, lagTime, s.tableState(t.State))
 		if len(notes) == maxStoreErrors {
 			continue
 		}
@@ -174,7 +179,11 @@ func (s *session) tableFacts(t *admin.Table) *cmdline.Facts {
 		facts.Add("Warning", cmdline.Printable(warning))
 	}
 	facts.Add("Mode", t.Mode)
-	facts.Add("Lag", fmt.Sprintf("%s (%s)", human.Count(t.LagRecords, "offset"), wholeSeconds(t.LagMs)))
+	if t.IsPartial {
+		facts.Add("Lag", s.env.Warn("unknown"))
+	} else {
+		facts.Add("Lag", fmt.Sprintf("%s (%s)", human.Count(t.LagRecords, "offset"), wholeSeconds(t.LagMs)))
+	}
 	facts.Add("Retention", s.heldOrOK(t.RetentionHeld))
 	if t.MetadataLocation == "" {
 		return facts

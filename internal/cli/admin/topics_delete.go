@@ -69,14 +69,21 @@ func (d *topicsDelete) run(ctx context.Context, s *session, args []string) error
 func (d *topicsDelete) confirmDeletion(ctx context.Context, s *session, topics []admin.DeletedTopic) error {
 	prompt := "Delete " + human.Count(len(topics), "topic") + " with all records?"
 	if len(topics) == 1 {
-		prompt = "Delete topic " + topics[0].Topic + " with up to " +
-			human.Count(max(0, orUnknown(topics[0].OffsetCount)), "record") + "?"
+		prompt = "Delete topic " + topics[0].Topic + " with " + recordsText(topics[0].OffsetCount) + "?"
 	} else if s.env.ErrIsTerminal() {
 		for _, t := range topics {
-			s.env.Notef("  %s  up to %s", t.Topic, human.Count(max(0, orUnknown(t.OffsetCount)), "record"))
+			s.env.Notef("  %s  %s", t.Topic, recordsText(t.OffsetCount))
 		}
 	}
 	return d.confirm.Ask(ctx, "%s", prompt)
+}
+
+// recordsText describes the records of a topic by the number of its offsets, which is nil if it is unknown.
+func recordsText(offsets *int64) string {
+	if offsets == nil {
+		return "an unknown number of records"
+	}
+	return "up to " + human.Count(*offsets, "record")
 }
 
 func (s *session) deletedTable(topics []admin.DeletedTopic) *cmdline.Table {

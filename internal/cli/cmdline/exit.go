@@ -34,6 +34,14 @@ var ErrDrift = fmt.Errorf("the cluster differs from the file: %w", ErrReported)
 // ErrIncomplete is like ErrReported, but the process exits with ExitIncomplete.
 var ErrIncomplete = fmt.Errorf("a check is incomplete: %w", ErrReported)
 
+// Incomplete marks err as the reason why the result of a check is unknown. The process prints err, and exits with
+// ExitIncomplete.
+func Incomplete(err error) error { return incompleteError{err} }
+
+type incompleteError struct{ error }
+
+func (e incompleteError) Unwrap() error { return e.error }
+
 // ErrDone ends a command early and successfully, for example after -X list. The process exits with ExitOK.
 var ErrDone = errors.New("done")
 
@@ -66,7 +74,7 @@ func ExitCode(err error) int {
 		return ExitDrift
 	case errors.As(err, &usage):
 		return ExitUsage
-	case errors.Is(err, ErrIncomplete):
+	case errors.Is(err, ErrIncomplete), errors.As(err, new(incompleteError)):
 		return ExitIncomplete
 	default:
 		return ExitFailure

@@ -393,6 +393,8 @@ func (s *sender) rejectionLocked(number int64, r *kgo.Record, err error) error {
 			human.Bytes(size), limit)
 		return cmdline.WithHint(fmt.Errorf("%s: %w", where, cmdline.KafkaError(kerr.MessageTooLarge, text)),
 			"raise the limit with 'moldau configs set topic %s max.message.bytes=%d'", r.Topic, size+batchOverhead)
+	case errors.Is(err, kerr.TopicAuthorizationFailed) && strings.Contains(reason, "moldau.delay.target"):
+		return fmt.Errorf("%s: %w", where, client.ExplainProduceError(err))
 	case errors.Is(err, kerr.TopicAuthorizationFailed), errors.Is(err, kerr.ClusterAuthorizationFailed):
 		// A user who may write to no topic is denied a producer ID, with the code for the cluster.
 		err = cmdline.KafkaError(kerr.TopicAuthorizationFailed, "you need the Write permission on the topic")

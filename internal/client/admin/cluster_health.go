@@ -7,12 +7,14 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/sorts"
+	"moldau.dev/moldau/internal/base/verdict"
 )
 
 // ClusterStatus combines the health, quorum and nodes of a cluster. Quorum is nil if the cluster does not report it.
@@ -36,7 +38,11 @@ func (cl *Client) ClusterStatus(ctx context.Context) (_ *ClusterStatus, err erro
 }
 
 func (cl *Client) readStatus(ctx context.Context, o *overview) ClusterStatus {
-	h := cl.readHealth(ctx, o, func() diskStatus { return cl.readDisks(ctx, o) })
+	h := cl.readHealth(ctx, o, func() diskStatus {
+		d := cl.readDisks(ctx, o)
+		d.hasHiddenTopics = cl.hasHiddenTopics(ctx, o, d)
+		return d
+	})
 	return ClusterStatus{
 		ClusterID: o.ClusterID,
 		Health:    h,
@@ -48,9 +54,11 @@ func (cl *Client) readStatus(ctx context.Context, o *overview) ClusterStatus {
 
 // ClusterHealth is the result of a health check. Partitions are named as TOPIC-PARTITION.
 type ClusterHealth struct {
-	// Healthy is false if the check has found a fault, or if Unchecked is not empty.
-	Healthy    bool   `json:"healthy"`
-	Controller *int32 `json:"activeController"`
+	// Verdict is disproven if the check has found a fault. Otherwise it is unknown if Unchecked is not empty or
+	// Restricted is true. Healthy is true if it is proven.
+	Verdict    verdict.Verdict `json:"verdict"`
+	Healthy    bool            `json:"healthy"`
+	Controller *int32          `json:"activeController"`
 	// Brokers lists the brokers that serve clients, and Fenced lists the fenced brokers.
 	Brokers []int32 `json:"brokers"`
 	Fenced  []int32 `json:"fencedBrokers"`
@@ -69,7 +77,7 @@ type ClusterHealth struct {
 	FullLogDirs []FullLogDir `json:"fullLogDirs"`
 	// Unchecked describes each part of the check that has failed, and why.
 	Unchecked []string `json:"unchecked"`
-	// Restricted is true if the quorum or the disks were left out, because the user may not describe the cluster.
+	// Restricted is true if the check has left out the quorum, the disks or topics that the user may not describe.
 	Restricted bool `json:"restricted"`
 
 	leaderless bool // leaderless indicates that the controller quorum has no leader.
@@ -103,9 +111,10 @@ type FullLogDir struct {
 	Dir    string `json:"dir"`
 }
 
-// Err returns nil if the cluster is healthy, and otherwise an error with a hint that lists the problems.
+// Err returns an error with a hint that lists the Problems, or nil if there are none. The health can still be unknown
+// because of Restricted, which does not change if the check is repeated.
 func (h *ClusterHealth) Err() error {
-	if h.Healthy {
+	if len(h.Problems()) == 0 {
 		return nil
 	}
 	if !h.HasFault() {
@@ -193,7 +202,7 @@ func (cl *Client) readHealth(ctx context.Context, o *overview, disks func() disk
 			}
 		}
 	}
-	h := o.evaluateHealth(disks())
+	h := o.evaluateHealth(disks(), cl.opts.Now())
 	cl.readAwaitedReplicas(ctx, h)
 	return h
 }
@@ -249,7 +258,7 @@ func (o *overview) replicationState(topic string, p kadm.PartitionDetail) string
 	}
 }
 
-func (o *overview) evaluateHealth(d diskStatus) *ClusterHealth {
+func (o *overview) evaluateHealth(d diskStatus, now time.Time) *ClusterHealth {
 	h := &ClusterHealth{
 		Brokers:            []int32{},
 		Fenced:             []int32{},
@@ -289,7 +298,16 @@ func (o *overview) evaluateHealth(d diskStatus) *ClusterHealth {
 			})
 		}
 	}
-	h.Healthy = len(h.Problems()) == 0
+	switch {
+	case h.HasFault():
+		h.Verdict = verdict.Disprove(now, "%s", strings.Join(h.faults(), ", "))
+	case len(h.Unchecked) > 0:
+		h.Verdict = verdict.Unknownf("%s", strings.Join(h.Unchecked, ", "))
+	case h.Restricted:
+		h.Verdict = verdict.Unknownf("a complete check needs Describe on the cluster and on all topics")
+	default:
+		h.Verdict, h.Healthy = verdict.Prove(now), true
+	}
 	return h
 }
 
@@ -329,6 +347,7 @@ func (o *overview) evaluateGaps(h *ClusterHealth, d diskStatus) {
 			h.Unchecked = append(h.Unchecked, fmt.Sprintf("%s could not be read (%v)", what, err))
 		}
 	}
+	h.Restricted = d.hasHiddenTopics
 	add(kmsg.DescribeCluster, "the fenced brokers", o.FencedErr)
 	add(kmsg.DescribeQuorum, "the quorum", o.QuorumErr)
 	if failed := sorts.SortedKeys(d.errs); len(failed) > 0 {

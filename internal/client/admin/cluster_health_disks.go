@@ -6,9 +6,11 @@ import (
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/sorts"
+	"moldau.dev/moldau/internal/kafka"
 )
 
 // diskStatus is the state of the log directories, as reported by the brokers.
@@ -16,10 +18,13 @@ type diskStatus struct {
 	offline map[replicaKey]bool // offline holds the replicas whose log is offline.
 	full    []FullLogDir        // full is sorted by broker.
 	errs    map[int32]error     // errs holds the brokers that are up but have not described their directories.
+	// topics holds the topics that have a replica. hasHiddenTopics is true if the user may not describe one of them.
+	topics          map[string]bool
+	hasHiddenTopics bool
 }
 
 func newDiskStatus() diskStatus {
-	return diskStatus{offline: map[replicaKey]bool{}, errs: map[int32]error{}}
+	return diskStatus{offline: map[replicaKey]bool{}, errs: map[int32]error{}, topics: map[string]bool{}}
 }
 
 // add adds the sorted log directories of a broker, or the error of reading them.
@@ -29,6 +34,7 @@ func (d *diskStatus) add(broker int32, dirs []kadm.DescribedLogDir, err error) {
 	}
 	for _, dir := range dirs {
 		dir.Topics.Each(func(p kadm.DescribedLogDirPartition) {
+			d.topics[p.Topic] = true
 			if p.OffsetLag < 0 && !p.IsFuture {
 				d.offline[replicaKey{p.Topic, p.Partition, broker}] = true
 			}
@@ -64,6 +70,34 @@ func (cl *Client) readDisks(ctx context.Context, o *overview) diskStatus {
 	}
 	wg.Wait()
 	return d
+}
+
+// hasHiddenTopics reports whether the disks have a topic that the metadata lacks because the user may not describe it.
+// A topic is also missing if it was created or deleted between the two reads, so the brokers are asked for the reason.
+func (cl *Client) hasHiddenTopics(ctx context.Context, o *overview, d diskStatus) bool {
+	req := kmsg.NewPtrMetadataRequest()
+	for name := range d.topics {
+		if o.Topics.Has(name) || name == kafka.ClusterMetadataTopic || len(req.Topics) == maxSampledTopics {
+			continue
+		}
+		if !cl.isAllowed(ctx, kmsg.ACLResourceTypeTopic, name, kmsg.ACLOperationDescribe) {
+			return true
+		}
+		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+	}
+	if len(req.Topics) == 0 {
+		return false
+	}
+	resp, err := req.RequestWith(ctx, cl.kgo)
+	if err != nil {
+		return true
+	}
+	for _, t := range resp.Topics {
+		if t.ErrorCode == kerr.TopicAuthorizationFailed.Code {
+			return true
+		}
+	}
+	return false
 }
 
 // readLogDirs returns the sorted log directories of a broker, with all their replicas.

@@ -77,12 +77,12 @@ func TestClusterHealthListsEachProblem(t *testing.T) {
 			"the cluster is unhealthy: 2 partitions offline, 1 partition under-replicated",
 		},
 	} {
-		h := test.o.evaluateHealth(test.disks)
+		h := test.o.evaluateHealth(test.disks, time.Now())
 		got := ""
 		if err := h.Err(); err != nil {
 			got = err.Error()
 		}
-		if got != test.want || h.Healthy != (got == "") {
+		if got != test.want || h.Healthy != (got == "" && !h.Restricted) {
 			t.Errorf("got %q of %+v, want %q", got, h, test.want)
 		}
 	}
@@ -121,7 +121,7 @@ func TestSampleProvesOnlyProblemsThatPersist(t *testing.T) {
 		return topics
 	}
 	three := []int32{1, 2, 3}
-	h := (&overview{Topics: cluster(1, three, three[:1])}).evaluateHealth(diskStatus{})
+	h := (&overview{Topics: cluster(1, three, three[:1])}).evaluateHealth(diskStatus{}, time.Now())
 	if got := h.sampleTopics(); len(got) != maxSampledTopics {
 		t.Errorf("the sample has the topics %v", got)
 	}

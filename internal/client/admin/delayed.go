@@ -106,8 +106,9 @@ type DelayTopic struct {
 	OverdueMs int64     `json:"overdueMs"`
 	// Problems holds the distinct reasons why partitions deliver no records.
 	Problems []string `json:"problems"`
-	// Partitions holds the partitions whose leaders have responded.
+	// Partitions holds the partitions whose leaders have responded. IsPartial is true if the counts lack others.
 	Partitions []delaytag.PartitionStatus `json:"partitions"`
+	IsPartial  bool                       `json:"partial,omitempty"`
 }
 
 // ListDelayTopics returns the delay topics that have one of the names or deliver to one of them. Without names, it
@@ -143,6 +144,7 @@ func (cl *Client) ListDelayTopics(ctx context.Context, names ...string) (_ []Del
 	failed.add(err, "describe the delay topics")
 	for i, t := range topics {
 		if all := len(details[t.Topic].Partitions); all > len(t.Partitions) {
+			topics[i].IsPartial = true
 			topics[i].Problems = append(topics[i].Problems,
 				fmt.Sprintf("only %d of %d partitions have a leader that responds", len(t.Partitions), all))
 		}

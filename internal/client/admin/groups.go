@@ -5,13 +5,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/backlog"
 )
 
 // GroupSelection selects groups by name and type.
@@ -68,6 +72,32 @@ func (cl *Client) selectGroups(ctx context.Context, sel GroupSelection) ([]*clie
 
 func (cl *Client) readMembers(ctx context.Context, groups ...*client.Group) error {
 	return cl.retryCoordinator(ctx, func() error { return client.DescribeGroups(ctx, cl.kgo, groups...) })
+}
+
+// readListedMembers is like readMembers, but marks the groups that the user may not describe as hidden. It returns the
+// others. A user with Describe on the cluster may list all groups.
+func (cl *Client) readListedMembers(ctx context.Context, groups []*client.Group) ([]*client.Group, error) {
+	var names []string
+	for _, g := range groups {
+		g.IsHidden = !cl.isAllowed(ctx, kmsg.ACLResourceTypeGroup, g.Group, kmsg.ACLOperationDescribe)
+		names = append(names, g.Group)
+	}
+	visible := func() []*client.Group {
+		return slices.DeleteFunc(slices.Clone(groups), func(g *client.Group) bool { return g.IsHidden })
+	}
+	err := cl.readMembers(ctx, visible()...)
+	if errors.Is(kindOf(err), ErrUnauthorized) {
+		// One denial fails the whole request, whereas FindCoordinator has a result for each group.
+		coordinators := cl.kadm.FindGroupCoordinators(ctx, names...)
+		for _, g := range groups {
+			g.IsHidden = g.IsHidden || errors.Is(coordinators[g.Group].Err, kerr.GroupAuthorizationFailed)
+		}
+		err = cl.readMembers(ctx, visible()...)
+	}
+	if errors.Is(err, kerr.TopicAuthorizationFailed) {
+		err = nil // There is only one group, and it is now hidden.
+	}
+	return visible(), err
 }
 
 // fetchProgress returns the offsets of the groups, keyed by group name.
@@ -184,6 +214,7 @@ func (cl *Client) partitionsWithLag(
 	if ignorePartial(err) != nil {
 		return nil, nil, err
 	}
+	addShardErrors(ends, err)
 	starts, err := cl.kadm.ListStartOffsets(ctx, names...)
 	if ignorePartial(err) != nil {
 		return nil, nil, err
@@ -192,10 +223,32 @@ func (cl *Client) partitionsWithLag(
 		name := g.Group
 		rows[name] = addUncommitted(rows[name], ends)
 		for i := range rows[name] {
-			rows[name][i].setLag(g, all[name], starts, ends)
+			rows[name][i].setLag(all[name], starts, ends)
 		}
 	}
 	return rows, failed, nil
+}
+
+// addShardErrors adds the partitions whose leaders have not responded to listed. err is the error of the request.
+func addShardErrors(listed kadm.ListedOffsets, err error) {
+	shards, ok := errors.AsType[*kadm.ShardErrors](err)
+	if !ok {
+		return
+	}
+	for _, shard := range shards.Errs {
+		req, ok := shard.Req.(*kmsg.ListOffsetsRequest)
+		if !ok {
+			continue
+		}
+		for _, t := range req.Topics {
+			if listed[t.Topic] == nil {
+				listed[t.Topic] = map[int32]kadm.ListedOffset{}
+			}
+			for _, p := range t.Partitions {
+				listed[t.Topic][p.Partition] = kadm.ListedOffset{Topic: t.Topic, Partition: p.Partition, Err: shard.Err}
+			}
+		}
+	}
 }
 
 // addUncommitted adds the partitions without a committed offset, for the topics that the group reads.
@@ -209,7 +262,7 @@ func addUncommitted(rows []GroupPartition, ends kadm.ListedOffsets) []GroupParti
 	}
 	for topic, partitions := range known {
 		for p := range ends[topic] {
-			if !partitions[p] {
+			if !partitions[p] && p >= 0 { // The entry -1 has the error of the topic.
 				rows = append(rows, GroupPartition{Topic: topic, Partition: p})
 			}
 		}
@@ -256,34 +309,47 @@ func addAssigned(rows []GroupPartition, g *client.Group) []GroupPartition {
 	return rows
 }
 
-// setLag sets the end offset and the lag. Without a committed offset, all records of the partition count as lag. The
-// lag of a share group stays unknown until the group has a start offset.
-func (r *GroupPartition) setLag(g *client.Group, progress client.Progress, starts, ends kadm.ListedOffsets) {
-	l, ok := ends.Lookup(r.Topic, r.Partition)
-	switch {
-	case !ok:
-		return
-	case l.Err != nil:
-		r.Error = errorText(client.ExplainError(l.Err, ""))
+// setLag sets the end offset and the lag, or else the error. It sets neither if the partition does not exist.
+func (r *GroupPartition) setLag(progress client.Progress, starts, ends kadm.ListedOffsets) {
+	end, ok := ends.Lookup(r.Topic, r.Partition)
+	if !ok {
+		end, ok = ends.Lookup(r.Topic, -1) // This entry has the error of the topic.
+		if !ok || errors.Is(end.Err, kerr.UnknownTopicOrPartition) {
+			return
+		}
+	}
+	if end.Err == nil {
+		r.EndOffset = &end.Offset
+	}
+	start, ok := starts.Lookup(r.Topic, r.Partition)
+	if !ok {
+		start.Err = kerr.LeaderNotAvailable
+	}
+	position, err := progress.Position(r.Topic, r.Partition, start.Offset, end.Offset)
+	if err = cmp.Or(end.Err, start.Err, err); err != nil {
+		r.Error = errorText(client.ExplainError(err, ""))
 		return
 	}
-	r.EndOffset = &l.Offset
-	if lag, ok := progress.Lag(r.Topic, r.Partition, l.Offset); ok {
-		r.Lag = &lag
-	} else if start, ok := starts.Lookup(r.Topic, r.Partition); ok && start.Err == nil && g.Type != client.ShareGroup {
-		r.Lag = new(max(0, l.Offset-start.Offset))
+	r.Lag = new(position.Lag())
+}
+
+// addLagTo adds the lag to total, unless the partition does not exist.
+func (r *GroupPartition) addLagTo(total *backlog.Total) {
+	if r.Lag != nil || r.Error != nil {
+		total.Add(r.Lag)
 	}
 }
 
-// totalLag returns the sum of the known lags, or -1 if no lag is known.
-func totalLag(rows []GroupPartition) int64 {
-	total := int64(-1)
-	for _, r := range rows {
-		if r.Lag != nil {
-			total = max(total, 0) + *r.Lag
-		}
+// totalLag returns the lag of a group, or nil if it is unknown.
+func totalLag(g *client.Group, rows []GroupPartition) *int64 {
+	if g.IsHidden {
+		return nil
 	}
-	return total
+	var total backlog.Total
+	for i := range rows {
+		rows[i].addLagTo(&total)
+	}
+	return total.Value()
 }
 
 // IsInternalGroup reports whether a group belongs to a SQL query. Lists of groups and of applications leave such groups

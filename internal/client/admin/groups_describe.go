@@ -27,26 +27,30 @@ type ListGroupsRequest struct {
 	NamesOnly bool
 }
 
-// GroupSummary is one entry in a list of groups. Lag is nil if it is unknown, for example because the group has no
-// partitions.
+// GroupSummary is one entry in a list of groups. Members is nil if the user may not describe the group. Lag is nil if
+// the group has no partitions, or if the lag in one of them is unknown.
 type GroupSummary struct {
 	Group        string `json:"group"`
 	Type         string `json:"type"`
 	ProtocolType string `json:"protocolType"`
 	State        string `json:"state"`
-	Members      int    `json:"members"`
+	Members      *int   `json:"members"`
 	Lag          *int64 `json:"lag"`
 	Coordinator  int32  `json:"coordinator"`
 }
 
 func summarizeGroup(g *client.Group, partitions []GroupPartition) GroupSummary {
-	return GroupSummary{
-		Group: g.Group, Type: g.Type, ProtocolType: g.ProtocolType, State: g.State, Members: len(g.Members),
-		Lag: knownOrNil(totalLag(partitions)), Coordinator: g.Coordinator,
+	summary := GroupSummary{
+		Group: g.Group, Type: g.Type, ProtocolType: g.ProtocolType, State: g.State, Lag: totalLag(g, partitions),
+		Coordinator: g.Coordinator,
 	}
+	if !g.IsHidden {
+		summary.Members = new(len(g.Members))
+	}
+	return summary
 }
 
-// ListGroups returns the groups that the user may describe, sorted by name. A group whose offsets cannot be read is a
+// ListGroups returns the groups that the user may list, sorted by name. A group whose offsets cannot be read is a
 // partial failure.
 func (cl *Client) ListGroups(ctx context.Context, req ListGroupsRequest) (_ []GroupSummary, err error) {
 	defer convertError(&err)
@@ -77,10 +81,11 @@ func (cl *Client) ListGroups(ctx context.Context, req ListGroupsRequest) (_ []Gr
 	var partitions map[string][]GroupPartition
 	var failed failures
 	if !req.NamesOnly {
-		if err := cl.readMembers(ctx, groups...); err != nil {
+		visible, err := cl.readListedMembers(ctx, groups)
+		if err != nil {
 			return nil, err
 		}
-		if partitions, failed, err = cl.groupPartitions(ctx, groups); err != nil {
+		if partitions, failed, err = cl.groupPartitions(ctx, visible); err != nil {
 			return nil, err
 		}
 	}
@@ -104,7 +109,7 @@ func (cl *Client) ListGroupMembers(ctx context.Context, sel GroupSelection) (_ [
 // DescribeGroupsRequest selects the groups to describe.
 type DescribeGroupsRequest struct {
 	GroupSelection
-	// LaggingOnly omits the partitions without lag.
+	// LaggingOnly omits the partitions that are known to have no lag.
 	LaggingOnly bool
 }
 
@@ -136,11 +141,11 @@ func (cl *Client) DescribeGroups(ctx context.Context, req DescribeGroupsRequest)
 	for _, g := range groups {
 		rows := []GroupPartition{}
 		for _, r := range partitions[g.Group] {
-			if !req.LaggingOnly || r.Lag != nil && *r.Lag > 0 {
+			if !req.LaggingOnly || r.Error != nil || r.Lag != nil && *r.Lag > 0 {
 				rows = append(rows, r)
 			}
 		}
-		described = append(described, GroupDescription{*g, knownOrNil(totalLag(partitions[g.Group])), rows})
+		described = append(described, GroupDescription{*g, totalLag(g, partitions[g.Group]), rows})
 	}
 	return described, failed.partialError()
 }

@@ -91,6 +91,8 @@ func (cl *Client) observe(ctx context.Context, g *client.Group) (*observation, e
 	for _, t := range o.topics.Sorted() {
 		if errors.Is(t.Err, kerr.UnknownTopicOrPartition) {
 			o.Missing = append(o.Missing, t.Topic)
+		} else if t.Err != nil && len(t.Partitions) == 0 {
+			return nil, fmt.Errorf("describe topic %s: %w", t.Topic, client.ExplainError(t.Err, ""))
 		}
 		for _, d := range t.Partitions.Sorted() {
 			p := &lag.Partition{
@@ -226,10 +228,11 @@ func (o *observation) add(
 			p.Committed = seen.Queue.StartOffset
 			p.LockOwner = o.clients[seen.Queue.AcquiredBy]
 		} else if o.Share {
-			// Use the lag that the coordinator reports for the share group. It is zero until the group has a start
-			// offset.
-			stored, _ := o.starts.Lag(topic, p.Index, p.HighWatermark)
-			p.StoredLag = &stored
+			stored, err := o.starts.Position(topic, p.Index, p.LogStartOffset, p.HighWatermark)
+			p.Complete = stored.Complete
+			if err != nil {
+				p.Problem = fmt.Sprintf("its start offset cannot be read: %v", client.ExplainError(err, ""))
+			}
 		}
 	}
 	p.Readers = readers

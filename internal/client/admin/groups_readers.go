@@ -12,6 +12,7 @@ import (
 	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/backlog"
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
@@ -30,14 +31,16 @@ type Reader struct {
 
 // Reading is the progress of a group in one topic.
 type Reading struct {
-	// Lag and End are the sums of the lags and of the end offsets. Lag is nil if no partition's lag is known.
+	// Lag and End are the sums of the lags and of the end offsets. Lag is nil if a partition's lag is unknown.
 	Lag *int64
 	End int64
-	// IsBehind is true if a partition has a lag of more than one offset. A single offset does not count, because many
-	// clients do not commit past the marker of the last transaction.
+	// IsBehind is true if a record waits for the group. Apache Kafka does not tell records from transaction markers,
+	// past which many clients do not commit, so a lag of one offset does not count there.
 	IsBehind bool
 	// Age is the age of the oldest unread record in these partitions. It is 0 if it is unknown, as with Apache Kafka.
 	Age time.Duration
+
+	total backlog.Total
 }
 
 // ListReaders returns the groups that the user may list, sorted by name. It measures the progress only of the groups
@@ -124,10 +127,9 @@ func (cl *Client) addDeadLetterTopics(ctx context.Context, readers []Reader) (er
 	return cmp.Or(requestErr, err)
 }
 
-// unreadOffset returns the first offset that the group has not read. ok is false unless the group is behind in the
-// sense of Reading.IsBehind.
+// unreadOffset returns the first offset that the group has not read. ok is false unless the group has a lag.
 func (r *GroupPartition) unreadOffset() (offset int64, ok bool) {
-	if r.Lag == nil || *r.Lag <= 1 {
+	if r.Lag == nil || *r.Lag == 0 {
 		return 0, false
 	}
 	if r.CommittedOffset != nil {
@@ -185,17 +187,17 @@ func (r Reader) addProgress(
 ) {
 	for _, p := range rows {
 		reading := r.Topics[p.Topic]
+		p.addLagTo(&reading.total)
+		reading.Lag = reading.total.Value()
 		if p.Lag == nil {
 			continue
 		}
-		reading.Lag = cmp.Or(reading.Lag, new(int64))
-		*reading.Lag += *p.Lag
 		reading.End += *p.EndOffset
 		if offset, ok := p.unreadOffset(); ok {
-			reading.IsBehind = true
-			if ms, ok := timestamps[kafka.TopicPartition{Topic: p.Topic, Partition: p.Partition}][offset]; ok {
-				reading.Age = max(reading.Age, now.Sub(time.UnixMilli(ms)))
-			}
+			found := timestamps[kafka.TopicPartition{Topic: p.Topic, Partition: p.Partition}]
+			age, hasAge := found.Age(offset, now)
+			reading.IsBehind = reading.IsBehind || found[offset] != observed.NoRecord && (hasAge || *p.Lag > 1)
+			reading.Age = max(reading.Age, age)
 		}
 	}
 }

@@ -22,20 +22,23 @@ type QueueStatus struct {
 	Topics []string `json:"topics"`
 	// Waiting records can be delivered now, InFlight records are locked by a member, and Retrying records wait for the
 	// end of a back-off. Their sum is the group's lag.
-	Waiting  int64 `json:"waiting"`
-	InFlight int64 `json:"inFlight"`
-	Retrying int64 `json:"retrying"`
+	Waiting  *int64 `json:"waiting"`
+	InFlight *int64 `json:"inFlight"`
+	Retrying *int64 `json:"retrying"`
 	// Scheduled counts the records in DelayTopics, which deliver to the group's topics.
 	Scheduled   *int64       `json:"scheduled"`
 	DelayTopics []DelayTopic `json:"delayTopics"`
 	// Expired counts the records that the group has ever skipped because they had expired.
 	Expired *int64 `json:"expired"`
 	// OldestAgeMs is the age of the oldest record that counts toward the lag.
-	OldestAgeMs int64 `json:"oldestAgeMs"`
+	OldestAgeMs *int64 `json:"oldestAgeMs"`
+	// DeadLetterProblems holds the reasons why failed records do not reach the dead-letter topic. The letters in that
+	// topic are then not all dead records. The brokers report them only with DescribeConfigs on the group.
+	DeadLetterProblems []string `json:"deadLetterProblems"`
 }
 
-// DescribeQueue returns the status of a share group. It needs Describe on the group and Read on its topics. Partitions
-// that are missing from the counts are partial failures. ListDeadLetters counts the dead letters.
+// DescribeQueue returns the status of a share group. It needs Describe on the group and Read on its topics. An
+// unavailable partition is a partial failure, and makes the counts unknown. ListDeadLetters counts the dead letters.
 func (cl *Client) DescribeQueue(ctx context.Context, group string) (_ *QueueStatus, err error) {
 	defer convertError(&err)
 	g, err := cl.findShareGroup(ctx, group)
@@ -48,40 +51,54 @@ func (cl *Client) DescribeQueue(ctx context.Context, group string) (_ *QueueStat
 	}
 	q := &QueueStatus{
 		Group: group, Topics: nonNil(sorts.SortedKeys(o.partitions)), DelayTopics: []DelayTopic{},
-		OldestAgeMs: lag.Explain(&o.Group, lag.DefaultTolerance).TimeLagMs,
+		OldestAgeMs: lag.Explain(&o.Group, lag.DefaultTolerance).TimeLagMs, DeadLetterProblems: []string{},
 	}
-	var failed failures
-	var expired, scheduled int64
-	q.Expired, q.Scheduled = &expired, &scheduled
-	for _, p := range o.Partitions {
-		unread := max(0, p.HighWatermark-p.Unread)
-		switch {
-		case p.Problem != "":
-			failed.add(errors.New(p.Problem), "the counts omit %s-%d", p.Topic, p.Index)
-		case p.Queue != nil:
-			q.Waiting += max(0, min(unread, p.Queue.Lag)-p.Queue.Acquired-p.Queue.Retrying)
-			q.InFlight += p.Queue.Acquired
-			q.Retrying += p.Queue.Retrying
-			expired += p.Queue.ExpiredRecords
-		default: // The leader has not reported the group's state.
-			q.Waiting += min(unread, *p.StoredLag)
-			if p.Committed > 0 {
-				q.Expired = nil
-			}
-		}
-	}
+	failed := q.countRecords(o.Partitions)
 	delays, err := cl.ListDelayTopics(ctx)
-	if err != nil {
-		q.Scheduled = nil
-		failed.add(err, "count the scheduled records")
-	}
+	failed.add(err, "count the scheduled records")
+	scheduled, isComplete := int64(0), err == nil
 	for _, d := range delays {
 		if slices.Contains(q.Topics, d.Target) {
 			q.DelayTopics = append(q.DelayTopics, d)
 			scheduled += d.Waiting
+			isComplete = isComplete && !d.IsPartial
 		}
 	}
+	if isComplete {
+		q.Scheduled = &scheduled
+	}
 	return q, failed.partialError()
+}
+
+// countRecords sets the counts that the leaders of the partitions report. It returns the unavailable partitions.
+func (q *QueueStatus) countRecords(partitions []*lag.Partition) (failed failures) {
+	var waiting, inFlight, retrying, expired int64
+	hasExpired := true
+	for _, p := range partitions {
+		switch {
+		case p.Problem != "":
+			failed.add(errors.New(p.Problem), "count the records of %s-%d", p.Topic, p.Index)
+		case p.Queue != nil:
+			waiting += max(0, p.Lag()-p.Queue.Acquired-p.Queue.Retrying)
+			inFlight += p.Queue.Acquired
+			retrying += p.Queue.Retrying
+			expired += p.Queue.ExpiredRecords
+		default: // The leader has not reported the group's state.
+			waiting += p.Lag()
+			hasExpired = hasExpired && p.Committed <= 0
+		}
+		if problem := p.DeadLetterProblem; problem != "" && !slices.Contains(q.DeadLetterProblems, problem) {
+			q.DeadLetterProblems = append(q.DeadLetterProblems, problem)
+		}
+	}
+	if len(failed) > 0 {
+		return failed
+	}
+	q.Waiting, q.InFlight, q.Retrying = &waiting, &inFlight, &retrying
+	if hasExpired {
+		q.Expired = &expired
+	}
+	return nil
 }
 
 func (cl *Client) findShareGroup(ctx context.Context, name string) (*client.Group, error) {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -72,7 +71,8 @@ func (cl *Client) Redrive(ctx context.Context, req RedriveRequest) (_ *RedriveRe
 		return nil, fmt.Errorf("open the redrive log %s: %w", q.log.topic, err)
 	}
 	r.producer, err = cl.newProducer(kgo.TransactionalID(redriveIDPrefix+req.Group),
-		kgo.TransactionTimeout(redriveTimeout), kgo.ProducerBatchMaxBytesFn(r.maxBatchSize))
+		kgo.TransactionTimeout(redriveTimeout), kgo.ProducerBatchMaxBytes(maxUncompressedBatch),
+		kgo.ProducerBatchCompression(redriveCodec()))
 	if err != nil {
 		return nil, err
 	}
@@ -142,16 +142,6 @@ func (r *redrive) openLog(ctx context.Context) error {
 			"run 'moldau topics alter %s -c cleanup.policy=compact'", r.log.topic)
 	}
 	return err
-}
-
-func (r *redrive) maxBatchSize(topic string) int32 {
-	const lowest, usual, highest = 512, 1_000_000, 64 << 20
-	settings := r.logSettings
-	if t := r.sources[topic]; t != nil {
-		settings = t.settings
-	}
-	size, _ := strconv.Atoi(settings["max.message.bytes"])
-	return int32(min(max(lowest, cmp.Or(size, usual)), highest))
 }
 
 func (r *redrive) run(ctx context.Context) error {
@@ -267,10 +257,14 @@ func (r *redrive) add(ctx context.Context, l *DeadLetter, letter *kgo.Record) er
 		key:     redriveKey{r.Group, l.Source, digestOf(original)},
 		TopicID: source.id, UntilMs: l.Time.UnixMilli(), hasLetter: true,
 	}
+	record := redrivenRecord(original, e.key, r.cl.opts.Now())
+	if err := r.checkSize(record); err != nil {
+		r.refuse(l.ID, fmt.Errorf("%s: %w", l.Source, err))
+		return nil
+	}
 	r.log.put(e) // From here on, the scan skips the duplicates of this letter.
-	record, size := redrivenRecord(original, e.key, r.cl.opts.Now())
 	r.batch, r.entries = append(r.batch, record), append(r.entries, e)
-	r.batchSize += size
+	r.batchSize += maxEncodedSize(record)
 	if len(r.batch) < redriveBatchRecords && r.batchSize < redriveBatchSize {
 		return nil
 	}
@@ -338,7 +332,7 @@ func (r *redrive) commit(ctx context.Context, records []*kgo.Record) error {
 	// Finish the transaction even if ctx ends, because an open transaction blocks read_committed consumers.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), redriveTimeout)
 	defer cancel()
-	if err := client.ProduceAll(ctx, r.producer, records); err != nil {
+	if err := r.produce(ctx, records); err != nil {
 		if ctx.Err() == nil {
 			// If the abort fails, the transaction times out.
 			_ = r.producer.EndTransaction(ctx, kgo.TryAbort) // Only a commit needs the wrapper.

@@ -123,9 +123,9 @@ func isOriginalHeader(h kgo.RecordHeader) bool { return !strings.HasPrefix(h.Key
 
 // redrivenRecord returns the record to append. It gets a new timestamp and loses an expiry that has passed, because the
 // group would otherwise skip it. It shares no memory with original, which would keep a whole fetch alive.
-func redrivenRecord(original *kgo.Record, key redriveKey, now time.Time) (r *kgo.Record, size int) {
+func redrivenRecord(original *kgo.Record, key redriveKey, now time.Time) *kgo.Record {
 	at := key.Source
-	r = &kgo.Record{
+	r := &kgo.Record{
 		Topic: at.Topic, Partition: at.Partition, Key: bytes.Clone(original.Key), Value: bytes.Clone(original.Value),
 	}
 	for _, h := range original.Headers {
@@ -136,12 +136,11 @@ func redrivenRecord(original *kgo.Record, key redriveKey, now time.Time) (r *kgo
 		}
 		if isOriginalHeader(h) {
 			r.Headers = append(r.Headers, kgo.RecordHeader{Key: strings.Clone(h.Key), Value: bytes.Clone(h.Value)})
-			size += len(h.Key) + len(h.Value)
 		}
 	}
 	r.Headers = append(r.Headers, kgo.RecordHeader{Key: redrivenHeader, Value: []byte(at.String())},
 		kgo.RecordHeader{Key: redrivenForHeader, Value: []byte(key.Group)})
-	return r, size + len(r.Key) + len(r.Value)
+	return r
 }
 
 // findRedriven searches a partition from an offset on for the records of an interrupted attempt, and returns the

@@ -8,6 +8,8 @@ import (
 	"sync"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/sorts"
+	"moldau.dev/moldau/internal/client"
 )
 
 // Snapshot combines the results of ClusterStatus, ListTopics and ListGroups, read at about the same time.
@@ -38,7 +40,11 @@ type GroupSnapshot struct {
 }
 
 // TopicProgress holds the position and the lag of a group, each summed over the partitions of one topic.
-type TopicProgress struct{ Position, Lag int64 }
+type TopicProgress struct {
+	Position, Lag int64
+	// IsPartial is true if the sums lack a partition whose lag is unknown.
+	IsPartial bool
+}
 
 // Snapshot reads the status, topics and groups that the user may see. It fails only if the cluster's metadata cannot
 // be read, so it also works for an unhealthy cluster.
@@ -85,16 +91,26 @@ func incompleteTopicsError(topics int, cause error) error {
 }
 
 func (cl *Client) snapshotGroups(ctx context.Context, snapshot *Snapshot) error {
-	groups, _, err := cl.selectGroups(ctx, GroupSelection{Selection: Selection{Names: []string{"(?s).*"}, Regex: true}})
+	listed, err := cl.listGroups(ctx)
 	if err != nil {
 		return err
 	}
-	partitions, _, err := cl.groupPartitions(ctx, groups)
+	var groups []*client.Group
+	for _, name := range sorts.SortedKeys(listed) {
+		groups = append(groups, listed[name])
+	}
+	visible, err := cl.readListedMembers(ctx, groups)
+	if err != nil {
+		return err
+	}
+	partitions, _, err := cl.groupPartitions(ctx, visible)
 	for _, g := range groups {
 		topics := map[string]TopicProgress{}
 		for _, r := range partitions[g.Group] {
 			if p := topics[r.Topic]; r.Lag != nil {
-				topics[r.Topic] = TopicProgress{p.Position + *r.EndOffset - *r.Lag, p.Lag + *r.Lag}
+				topics[r.Topic] = TopicProgress{p.Position + *r.EndOffset - *r.Lag, p.Lag + *r.Lag, p.IsPartial}
+			} else if r.Error != nil {
+				topics[r.Topic] = TopicProgress{p.Position, p.Lag, true}
 			}
 		}
 		snapshot.Groups = append(snapshot.Groups, GroupSnapshot{summarizeGroup(g, partitions[g.Group]), topics})

@@ -30,6 +30,8 @@ const (
 	TableDiverged TableState = "diverged"
 	// TableHoldsRetention means that expired records stay in the topic because they are not yet in the table.
 	TableHoldsRetention TableState = "holds retention"
+	// TableUnknown means that the leader of a partition has not reported on the table.
+	TableUnknown TableState = "unknown"
 	// TablePending means that the brokers have not created the table yet.
 	TablePending TableState = "pending"
 	// TableOK means that no broker reports a problem that stops the table.
@@ -43,10 +45,11 @@ type Table struct {
 	State TableState `json:"state"`
 	// Table is the newest view of any broker.
 	storetag.Table
-	// TableLag covers the partitions whose leaders have responded. Warnings says if any are missing.
+	// TableLag covers the partitions whose leaders have responded. IsPartial is true if any are missing.
 	storetag.TableLag
-	Errors   []TableError `json:"errors"`
-	Warnings []string     `json:"warnings"`
+	IsPartial bool         `json:"partial,omitempty"`
+	Errors    []TableError `json:"errors"`
+	Warnings  []string     `json:"warnings"`
 }
 
 // TableError is the reason why one broker cannot write to a table.
@@ -136,8 +139,9 @@ func mergeTables(brokers []int32, results []storetag.BrokerTables) (all []TableD
 	for _, topic := range sorts.SortedKeys(byTopic) {
 		d := byTopic[topic]
 		if n := withoutLeader[topic]; n > 0 {
+			d.IsPartial = true
 			d.Warnings = append(d.Warnings,
-				fmt.Sprintf("The lag omits %s without an available leader.", human.Count(n, "partition")))
+				fmt.Sprintf("The lag is unknown in %s without an available leader.", human.Count(n, "partition")))
 		}
 		d.normalize()
 		all = append(all, *d)
@@ -179,6 +183,8 @@ func (d *TableDescription) normalize() {
 	case d.State == TableDiverged:
 	case d.RetentionHeld:
 		d.State = TableHoldsRetention
+	case d.IsPartial:
+		d.State = TableUnknown
 	case d.MetadataLocation == "":
 		d.State = TablePending
 	default:

@@ -25,11 +25,11 @@ func TestMergeTables(t *testing.T) {
 	results[1].Catalog.URL = "http://two/iceberg"
 	want := []TableDescription{{
 		Table: Table{
-			Topic: "orders", State: TableFailing,
+			Topic: "orders", State: TableFailing, IsPartial: true,
 			Table:    storetag.Table{MetadataLocation: "m", SequenceNumber: 7, Rows: 7},
 			TableLag: storetag.TableLag{LagRecords: 3, LagMs: 30, RetentionHeld: true},
 			Errors:   []TableError{{2, "denied"}},
-			Warnings: []string{"A merge has failed.", "The lag omits 1 partition without an available leader."},
+			Warnings: []string{"A merge has failed.", "The lag is unknown in 1 partition without an available leader."},
 		},
 		Partitions: []storetag.TablePartition{{}, {Partition: 1, Leader: 3, LeaderEpoch: 1}},
 		Catalog:    results[1].Catalog,
@@ -79,5 +79,13 @@ SELECT * FROM lake."eu-1"."a.b";`,
 		if got := tableSnippets("a.b", "/it's/v1.json", c.catalog); got.DuckDB != c.duckDB || got.Spark != c.spark {
 			t.Errorf("%+v:\n%s\n%s", c.catalog, got.DuckDB, got.Spark)
 		}
+	}
+}
+
+func TestTableIsUnknownIfALeaderHasNotResponded(t *testing.T) {
+	status := storetag.TableStatus{Table: storetag.Table{MetadataLocation: "m"}, NumPartitions: 2, LedPartitions: 1}
+	got := mergeTables([]int32{1}, []storetag.BrokerTables{{Tables: []storetag.TableStatus{status}}})[0]
+	if got.State != TableUnknown {
+		t.Errorf("got %+v", got.Table)
 	}
 }

@@ -149,7 +149,10 @@ func durabilityScenarios() []scenario {
 			"unclean-election warning", "",
 		},
 		{"two voters", func(f *Facts) { f.Quorum.Replicas[2].Voter = false }, "quorum warning", "2 voters"},
-		{"a voter is down", func(f *Facts) { f.Health.UnresponsiveVoters = []int32{13} }, "quorum warning", "13"},
+		{
+			"a voter is down", func(f *Facts) { f.Health.UnresponsiveVoters = []int32{13} },
+			"health warning, quorum warning", "13",
+		},
 		{"a broker without a rack", func(f *Facts) { f.Nodes[2].Rack = nil }, "racks warning", "broker 3"},
 		{"two racks for three replicas", func(f *Facts) { f.Nodes[2].Rack = f.Nodes[1].Rack }, "", ""},
 		{"two replicas in one of two racks", func(f *Facts) {
@@ -427,7 +430,9 @@ func withQuery(details string) func(*Facts) {
 
 func queryScenarios() []scenario {
 	return []scenario{
-		{"a paused query", withQuery(`{"state": "PAUSED"}`), "", ""},
+		{"a paused query", withQuery(`{"state": "PAUSED", "lag": 0}`), "", ""},
+		{"a paused query with an unknown lag", withQuery(`{"state": "PAUSED"}`), "queries?", "Q is unknown"},
+		{"a query on a silent node", withQuery(`{"state": "RUNNING", "partial": true}`), "queries?", "not respond"},
 		{"a paused query with lag", withQuery(`{"state": "PAUSED", "lag": 12}`), "queries info", "Q: 12 offsets"},
 		{"a running query with lag", withQuery(`{"state": "RUNNING", "lag": 12}`), "", ""},
 		{"a copied query", withQuery(`{"state": "PAUSED", "copied": true}`), "queries warning", "after a restore"},

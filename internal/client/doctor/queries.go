@@ -1,7 +1,9 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"net/http"
 
 	"moldau.dev/moldau/internal/base/human"
@@ -18,7 +20,8 @@ type Query struct {
 		State, Error, WaitingFor string
 		Mirror                   string
 		IsCopied                 bool `json:"copied"`
-		Lag                      int64
+		IsPartial                bool `json:"partial"`
+		Lag                      *int64
 		EarlierSkips             admin.Skips
 	} `json:"moldau"`
 }
@@ -28,7 +31,7 @@ func (s Service) queries(ctx context.Context) ([]Query, error) {
 	var results []struct{ QueryDescriptions []Query }
 	err := s.send(ctx, http.MethodPost, "/ksql", []byte(`{"ksql": "SHOW QUERIES EXTENDED;"}`), &results)
 	if err != nil || len(results) == 0 {
-		return nil, err
+		return nil, cmp.Or(err, errors.New("the SQL service has returned no result"))
 	}
 	return results[0].QueryDescriptions, nil
 }
@@ -48,8 +51,12 @@ func checkQueries(e *examination) {
 			failing = append(failing, q.ID+": "+d.Error)
 		case d.WaitingFor != "":
 			waiting = append(waiting, q.ID+": waits for "+d.WaitingFor)
-		case d.State == "PAUSED" && d.Lag > 0:
-			paused = append(paused, q.ID+": "+human.Count(d.Lag, "offset")+" behind")
+		case d.IsPartial:
+			e.omitAll("a node that runs the query " + q.ID + " does not respond")
+		case d.State == "PAUSED" && d.Lag == nil:
+			e.omitAll("the lag of the query " + q.ID + " is unknown")
+		case d.State == "PAUSED" && *d.Lag > 0:
+			paused = append(paused, q.ID+": "+human.Count(*d.Lag, "offset")+" behind")
 		}
 	}
 	report := func(severity Severity, affected []string, participle, hint string) {

@@ -72,7 +72,7 @@ func (q *analysis) retentionFinding(ps []*Partition) Finding {
 
 func (*analysis) unavailableFinding(ps []*Partition) Finding {
 	return Finding{
-		Cause: Unavailable, Summary: fmt.Sprintf("No leader is available for %s.", formatPartitions(ps)),
+		Cause: Unavailable, Summary: fmt.Sprintf("The lag in %s is unknown.", formatPartitions(ps)),
 		Evidence: partitionEvidence(ps, func(p *Partition) string { return p.Problem }),
 		Hint:     "Restart the brokers that host the replicas.", Command: "moldau cluster status",
 	}
@@ -320,7 +320,7 @@ func (q *analysis) tooFewMembersFinding(ps []*Partition) Finding {
 func (q *analysis) catchingUpFinding(ps []*Partition) Finding {
 	// The estimate is for the whole group, so include the partitions whose lag is already within the tolerance.
 	ps = slices.Concat(ps, filter(q.Partitions, func(p *Partition) bool {
-		return p.lag() > 0 && p.waitTime() <= q.tolerance && q.commitRate(p) > p.produceRate()
+		return p.Lag() > 0 && p.waitTime() <= q.tolerance && q.commitRate(p) > p.produceRate()
 	}))
 	in, out := q.totalRates(ps)
 	seconds := min(float64(totalLag(ps))/(out-in), forever.Seconds()/2)
@@ -377,7 +377,7 @@ func (q *analysis) fetchEvidence(p *Partition) string {
 
 func (q *analysis) rateEvidence(p *Partition) string {
 	return fmt.Sprintf("%s are produced, %s are committed, and the lag is %d",
-		formatRate(p.produceRate()), formatRate(q.commitRate(p)), p.lag())
+		formatRate(p.produceRate()), formatRate(q.commitRate(p)), p.Lag())
 }
 
 // lagEvidence states the lag of ps. If other partitions lag too, it also states the lag of the whole group, which

@@ -48,8 +48,9 @@ type Partition struct {
 	Committed int64
 	// Owner is the member to which the partition is assigned, or nil.
 	Owner *observed.Client
-	// StoredLag is a share group's lag as reported by its coordinator. It is set only if Queue is nil.
-	StoredLag *int64
+	// Complete is the number of offsets after Committed that a share group has completed, as reported by its
+	// coordinator. Queue takes precedence.
+	Complete int64
 	// LockOwner identifies the share group member that has acquired the partition's oldest unacknowledged record. It is
 	// the zero value if the member is unknown.
 	LockOwner observed.Client
@@ -111,9 +112,10 @@ type Explanation struct {
 	// Summary is a one-sentence summary of the most urgent finding. If there are no findings, it says that the group
 	// is not lagging.
 	Summary string `json:"summary"`
-	// Lag is the number of unread offsets. TimeLagMs is how long the oldest of them has waited, in milliseconds.
-	Lag       int64 `json:"lag"`
-	TimeLagMs int64 `json:"timeLagMs"`
+	// Lag is the number of unread offsets. TimeLagMs is how long the oldest of them has waited, in milliseconds. Both
+	// are nil if a partition is unavailable.
+	Lag       *int64 `json:"lag"`
+	TimeLagMs *int64 `json:"timeLagMs"`
 	// Findings are sorted by urgency. The list is empty if the group keeps up.
 	Findings []Finding `json:"findings"`
 }
@@ -136,9 +138,13 @@ type analysis struct {
 // to wait, longer than tolerance to be consumed.
 func Explain(g *Group, tolerance time.Duration) Explanation {
 	q := newAnalysis(g, tolerance)
-	open := filter(g.Partitions, func(p *Partition) bool { return p.lag() > 0 || p.Problem != "" })
-	sorts.SortStableFunc(open, func(a, b *Partition) int { return cmp.Compare(b.lag(), a.lag()) })
-	e := Explanation{Lag: totalLag(open), TimeLagMs: longestWait(open).Milliseconds(), Findings: []Finding{}}
+	open := filter(g.Partitions, func(p *Partition) bool { return p.Lag() > 0 || p.Problem != "" })
+	sorts.SortStableFunc(open, func(a, b *Partition) int { return cmp.Compare(b.Lag(), a.Lag()) })
+	e := Explanation{Findings: []Finding{}}
+	total := totalLag(open)
+	if !slices.ContainsFunc(open, func(p *Partition) bool { return p.Problem != "" }) {
+		e.Lag, e.TimeLagMs = &total, new(longestWait(open).Milliseconds())
+	}
 	report := func(ps []*Partition, describe func([]*Partition) Finding) {
 		if len(ps) > 0 {
 			f := describe(ps)
@@ -165,11 +171,11 @@ func Explain(g *Group, tolerance time.Duration) Explanation {
 		e.Summary = e.Findings[0].Summary
 	case len(g.Partitions) == 0:
 		e.Summary = "The group has no partitions to read and no committed offsets."
-	case e.Lag == 0:
+	case total == 0:
 		e.Summary = "The group keeps up: there is nothing to read."
 	default:
 		e.Summary = fmt.Sprintf("The group keeps up: %s to %s, none older than %s.",
-			human.Count(e.Lag, "offset"), verb, formatDuration(longestWait(open)))
+			human.Count(total, "offset"), verb, formatDuration(longestWait(open)))
 	}
 	return e
 }

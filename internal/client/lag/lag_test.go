@@ -196,7 +196,7 @@ func TestExplainIdentifiesCauseOfLag(t *testing.T) {
 		}, "120 offsets of t-0 were deleted", []Cause{Retention}},
 		{
 			"there is no leader", func(_ *Group, p *Partition) { *p = Partition{Topic: "t", Problem: "none"} },
-			"No leader",
+			"lag in t-0 is unknown",
 			[]Cause{Unavailable},
 		},
 		{

@@ -1,10 +1,10 @@
 package lag
 
 import (
-	"cmp"
 	"fmt"
 	"time"
 
+	"moldau.dev/moldau/internal/kafka/backlog"
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
@@ -17,12 +17,16 @@ type traffic struct {
 // String returns the partition's name in Kafka's topic-partition form.
 func (p *Partition) String() string { return fmt.Sprintf("%s-%d", p.Topic, p.Index) }
 
-func (p *Partition) lag() int64 {
-	unread := max(0, p.HighWatermark-p.Unread)
-	if p.Queue != nil {
-		return min(unread, p.Queue.Lag)
+// Lag returns the lag in the sense of package backlog, without any transaction markers and aborted records that precede
+// the first waiting record.
+func (p *Partition) Lag() int64 {
+	position := backlog.Position{
+		Offset: p.Committed, Complete: p.Complete, LogStartOffset: p.Unread, HighWatermark: p.HighWatermark,
 	}
-	return min(unread, *cmp.Or(p.StoredLag, &unread))
+	if q := p.Queue; q != nil {
+		position.Offset, position.Complete = q.StartOffset, p.HighWatermark-q.StartOffset-q.Lag
+	}
+	return position.Lag()
 }
 
 // position returns the offset at which a consumer would resume: the committed offset or the log start offset, whichever
@@ -42,7 +46,7 @@ func (p *Partition) lostOffsets() int64 {
 // record's timestamp. Because producers can set any timestamp, the estimate is then corrected with the broker's samples
 // of the high watermark.
 func (p *Partition) waitTime() time.Duration {
-	if p.lag() == 0 {
+	if p.Lag() == 0 {
 		return 0
 	}
 	waited := p.UnreadAge
@@ -72,7 +76,7 @@ func (p *Partition) expiresBySize() bool {
 
 // unreadBytes estimates the size of the unread records by assuming that all records have the same size.
 func (p *Partition) unreadBytes() float64 {
-	return float64(p.Retention.SizeBytes) * float64(p.lag()) / float64(max(1, p.HighWatermark-p.LogStartOffset))
+	return float64(p.Retention.SizeBytes) * float64(p.Lag()) / float64(max(1, p.HighWatermark-p.LogStartOffset))
 }
 
 // produceRate returns the produce rate over the last few minutes, in records per second.
@@ -130,7 +134,7 @@ func (q *analysis) totalRates(ps []*Partition) (in, out float64) {
 
 func totalLag(ps []*Partition) (lag int64) {
 	for _, p := range ps {
-		lag += p.lag()
+		lag += p.Lag()
 	}
 	return lag
 }

@@ -178,6 +178,9 @@ func (p *Partition) isAtInFlightLimit() bool {
 
 func deliveryEvidence(p *Partition) string {
 	s := p.Queue
+	if s == nil && p.Committed < 0 {
+		return "the group has no start offset yet; no member fetches from its leader"
+	}
 	if s == nil || s.Idle {
 		return fmt.Sprintf("the start offset is %d; no member fetches from its leader", p.Committed)
 	}

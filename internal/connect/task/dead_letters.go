@@ -104,7 +104,7 @@ func (d *deadLetters) flush(ctx context.Context) error {
 		err = d.client.ProduceSync(ctx, letters...).FirstErr()
 	}
 	if err != nil {
-		return fmt.Errorf("cannot write to the dead-letter topic %s: %w", d.topic, client.ExplainError(err, ""))
+		return fmt.Errorf("cannot write to the dead-letter topic %s: %w", d.topic, client.ExplainProduceError(err))
 	}
 	d.monitor.update(func(r *Report) { r.DeadLetters += int64(len(letters)) })
 	return nil

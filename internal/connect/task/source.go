@@ -311,7 +311,8 @@ func (r *round) next(ctx context.Context, start time.Time) *sourceBatch {
 func (r *round) produce(ctx context.Context, batch *sourceBatch) {
 	done := r.deliveries.Track(func(record *kgo.Record, err error) {
 		if err != nil {
-			r.failure.CompareAndSwap(nil, new(explainKafka(err, "cannot write to the topic %s", record.Topic)))
+			err = explainKafka(client.ExplainProduceError(err), "cannot write to the topic %s", record.Topic)
+			r.failure.CompareAndSwap(nil, new(err))
 		}
 		// Release the contents now. The round keeps the record only for its position.
 		record.Key, record.Value, record.Headers = nil, nil, nil

@@ -38,10 +38,12 @@ func (c *console) serveFlow(r *http.Request, id *service.Identity) (any, error) 
 	return graph.View(flow.Filter{Focus: query.Get("focus"), Search: query.Get("q"), MaxNodes: maxDrawnNodes}), nil
 }
 
-// topicUsage is the JSON for the readers and writers of a topic. Impact names what its deletion would break.
+// topicUsage is the JSON for the readers and writers of a topic. Impact names what its deletion would break, and
+// GrowthImpact what more partitions could break.
 type topicUsage struct {
 	flow.Usage
-	Impact []string `json:"impact"`
+	Impact       []string `json:"impact"`
+	GrowthImpact []string `json:"growthImpact"`
 }
 
 func (c *console) serveTopicUsage(r *http.Request, id *service.Identity) (any, error) {
@@ -50,5 +52,9 @@ func (c *console) serveTopicUsage(r *http.Request, id *service.Identity) (any, e
 		return nil, err
 	}
 	name := r.URL.Query().Get("topic")
-	return topicUsage{graph.Usage(name), append([]string{}, graph.Impact(name, nil)...)}, nil
+	return topicUsage{
+		Usage:        graph.Usage(name),
+		Impact:       append([]string{}, graph.Impact(name, nil)...),
+		GrowthImpact: append([]string{}, graph.GrowthImpact(name)...),
+	}, nil
 }

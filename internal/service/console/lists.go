@@ -20,7 +20,7 @@ type overview struct {
 	ClusterID string `json:"clusterId"`
 	// HealthError describes why the cluster is unhealthy. Problem describes what could not be read.
 	HealthError string `json:"healthError,omitempty"`
-	// IsRestricted is true if the user may not check the quorum and the disks.
+	// IsRestricted is true if the user may not check the quorum, the disks or some topics.
 	IsRestricted bool            `json:"restricted,omitempty"`
 	Problem      string          `json:"problem,omitempty"`
 	Brokers      int             `json:"brokers"`
@@ -65,7 +65,7 @@ func topicOrders() sortOrders[*topicRow] {
 func groupOrders() sortOrders[*groupRow] {
 	return sortOrders[*groupRow]{
 		"name":    func(*groupRow) float64 { return 0 },
-		"members": func(g *groupRow) float64 { return float64(g.Members) },
+		"members": func(g *groupRow) float64 { return float64(*cmp.Or(g.Members, new(0))) },
 		"out":     func(g *groupRow) float64 { return orZero(g.Out) },
 		"lag":     func(g *groupRow) float64 { return float64(orZero(g.Lag)) },
 		"trend":   func(g *groupRow) float64 { return orZero(g.Trend) },
@@ -86,7 +86,10 @@ func (c *console) fromSnapshot(respond func(*view, url.Values) (any, error)) htt
 func (v *view) overviewPage(url.Values) (any, error) {
 	topics := filterAndSort(v.topics, topicOrders()["size"], func(t *topicRow) bool { return !t.Internal })
 	groups := filterAndSort(v.groups, groupOrders()["lag"], func(g *groupRow) bool { return !g.isInternal() })
-	behind := filterAndSort(v.groups, groupOrders()["lag"], func(g *groupRow) bool { return orZero(g.Lag) > 0 })
+	behind := filterAndSort(v.groups, groupOrders()["lag"], func(g *groupRow) bool {
+		// A group whose lag is unknown may be behind too.
+		return orZero(g.Lag) > 0 || g.Lag == nil && (len(g.Topics) > 0 || g.Members == nil)
+	})
 	o := overview{
 		ClusterID: v.snapshot.Status.ClusterID, HealthError: v.healthError,
 		IsRestricted: v.snapshot.Status.Health.Restricted,

@@ -96,13 +96,20 @@ func newView(snapshot *admin.Snapshot, began time.Time, previous *view) *view {
 	for i := range snapshot.Topics {
 		v.topics = append(v.topics, &topicRow{TopicSnapshot: &snapshot.Topics[i]})
 	}
+	var partial []*topicRow
 	for i, g := range snapshot.Groups {
 		v.groups = append(v.groups, &groupRow{GroupSnapshot: &snapshot.Groups[i]})
 		for name, progress := range g.Topics {
 			if t := find(v.topics, name); t != nil {
 				t.Groups, t.Lag = t.Groups+1, new(max(orZero(t.Lag), progress.Lag))
+				if progress.IsPartial {
+					partial = append(partial, t)
+				}
 			}
 		}
+	}
+	for _, t := range partial {
+		t.Lag = nil
 	}
 	if previous != nil && began.After(previous.began) && began.Sub(previous.began) < chartPeriod {
 		v.addRates(previous)
@@ -128,7 +135,7 @@ func (v *view) addRates(previous *view) {
 		}
 		var moved, grown int64
 		for topic, now := range g.Topics {
-			if then, ok := old.Topics[topic]; ok {
+			if then, ok := old.Topics[topic]; ok && !now.IsPartial && !then.IsPartial {
 				n := max(0, now.Position-then.Position)
 				committed[topic] += n
 				moved, grown = moved+n, grown+now.Lag-then.Lag

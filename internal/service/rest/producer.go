@@ -282,6 +282,12 @@ func (p *producer) send(records []*kgo.Record) []error {
 			// who may not write to any topic requests a producer ID.
 			err = kerr.TopicAuthorizationFailed
 		}
+		if errors.Is(err, kerr.TopicAuthorizationFailed) &&
+			p.id.IsAllowed(ctx, kmsg.ACLResourceTypeTopic, *p.topic.Topic, kmsg.ACLOperationWrite) {
+			errs[i] = fmt.Errorf("%w %s has Write on topic %s, but %s", err, p.id.Principal, *p.topic.Topic,
+				client.DelayTargetHint)
+			continue
+		}
 		if message := p.id.Rejections.Message(records[i], p.topic.TopicID, err); message != "" {
 			err = fmt.Errorf("%w The broker reported for the record's batch: %s", err, message)
 		}

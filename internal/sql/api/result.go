@@ -138,8 +138,10 @@ type Query struct {
 	Mirror string `json:"mirror,omitempty"`
 	// Replacement describes the progress of CREATE OR REPLACE, if one is under way.
 	Replacement string `json:"replacement,omitempty"`
-	// Lag is the number of offsets that the query has yet to read.
-	Lag int64 `json:"lag"`
+	// Lag is the number of offsets that the query has yet to read. It is nil if it is unknown.
+	Lag *int64 `json:"lag"`
+	// IsPartial is true if a node that runs the query has not responded. State and the counters leave that node out.
+	IsPartial bool `json:"isPartial,omitempty"`
 	// The counters are sums over the nodes. Each node counts rows since it started the query.
 	Processed int64 `json:"processed"`
 	Produced  int64 `json:"produced"`

@@ -233,7 +233,7 @@ func (c *cluster) produce(ctx context.Context, topic string, records []*kgo.Reco
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), statementTimeout)
 	defer cancel()
 	if err := client.ProduceAll(ctx, c.client, records); err != nil {
-		return fmt.Errorf("write to topic %s: %w", topic, client.ExplainError(err, ""))
+		return fmt.Errorf("write to topic %s: %w", topic, client.ExplainProduceError(err))
 	}
 	return nil
 }

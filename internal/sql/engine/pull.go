@@ -133,6 +133,9 @@ func (c *call) runPull(s *syntax.Select) error {
 	if err := c.out.Header(q.header()); err != nil {
 		return err
 	}
+	if err := c.warn(q.stalenessWarnings()...); err != nil {
+		return err
+	}
 	return c.whileGranted(q.granted, func() error {
 		rows := rowBuffer{out: c.out, columns: q.plan.Columns(), budget: q.budget}
 		limits := batch.Limits{Memory: q.budget.limit, Budget: q.budget}

@@ -140,7 +140,11 @@ func (c *call) showQueries(state *definitions.State, s *syntax.Show) *api.Result
 			}
 			return n
 		}
-		addRow(result, q.ID, q.Kind, q.State, q.Sink, count(q.Lag), count(q.Processed), count(q.Late), count(q.Failed),
+		var lag any = ""
+		if q.Lag != nil {
+			lag = *q.Lag
+		}
+		addRow(result, q.ID, q.Kind, q.State, q.Sink, lag, count(q.Processed), count(q.Late), count(q.Failed),
 			oneLine(noteOf(q)),
 			count(q.Produced), count(q.Dropped), q.Owner, oneLine(q.Statement))
 	}

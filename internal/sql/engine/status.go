@@ -10,6 +10,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/sorts"
+	"moldau.dev/moldau/internal/kafka/backlog"
 	"moldau.dev/moldau/internal/sql/api"
 	"moldau.dev/moldau/internal/sql/engine/definitions"
 	"moldau.dev/moldau/internal/sql/engine/scan"
@@ -38,16 +39,16 @@ func (c *call) describeQueries(queries []*definitions.Query) (described []api.Qu
 		d.ID, d.Owner, d.State, d.IsCopied = q.ID, q.Owner, c.engine.stateOf(q, status), q.IsCopied
 		d.Mirror = state.Mirror
 		d.Error, d.LastRowError = c.failureOf(&q.Current, status), c.redact(&q.Current, status.LastRowError)
-		d.Lag, d.Processed, d.Produced = status.Lag, status.Processed, status.Produced
+		d.IsPartial, d.Processed, d.Produced = status.IsPartial, status.Processed, status.Produced
 		d.Late, d.Failed, d.Dropped = status.Late, status.Failed, status.Dropped
 		d.Skipped, d.LastSkipped = describeSkipped(status.Skipped), status.LastSkipped
 		d.EarlierSkips = api.EarlierSkips(q.EarlierSkips)
 		d.WaitingFor = c.nameObstacle(status.WaitingFor)
-		if d.State == api.Paused || d.State == api.Failing {
-			// Only running tasks report their lag. If the brokers do not respond, that partial number is shown.
-			if lag, err := c.engine.cluster.inputLag(lagCtx, &q.Current); err == nil {
-				d.Lag = max(d.Lag, lag)
-			}
+		// Only running tasks report their lag.
+		if d.State == api.Running && !d.IsPartial {
+			d.Lag = &status.Lag
+		} else if lag, err := c.engine.cluster.inputLag(lagCtx, &q.Current); err == nil {
+			d.Lag = new(max(status.Lag, lag))
 		}
 		d.Nodes = map[string]api.QueryState{c.config.Host.Address(): c.engine.stateOf(q, runner.Status{})}
 		for node, local := range status.Nodes {
@@ -95,6 +96,9 @@ func noteOf(q api.Query) string {
 		}
 		return prefix + text
 	}
+	if q.IsPartial && q.Error == "" {
+		return "a node does not respond, so the state of its tasks is unknown"
+	}
 	return cmp.Or(q.Error, q.Replacement, withPrefix("waiting for ", q.WaitingFor), q.LastRowError,
 		withPrefix("skipped: ", skippedText(q, false)))
 }
@@ -111,7 +115,8 @@ func (c *cluster) inputLag(ctx context.Context, v *definitions.Version) (lag int
 			return 0, err
 		}
 		for _, p := range topic.Partitions {
-			lag += max(0, p.End-max(p.Start, position[name].Offsets[p.Partition]))
+			offset := position[name].Offsets[p.Partition]
+			lag += backlog.Position{Offset: offset, LogStartOffset: p.Start, HighWatermark: p.End}.Lag()
 		}
 	}
 	return lag, nil
@@ -176,8 +181,12 @@ func (c *call) describeReplacement(q *definitions.Query, status runner.Status) s
 
 // statusText renders the status of a persistent query as lines.
 func statusText(q api.Query) string {
+	lag := "unknown"
+	if q.Lag != nil {
+		lag = human.Number(*q.Lag)
+	}
 	return fields("Query", q.ID, "State", string(q.State), "Error", q.Error, "Progress", q.Replacement,
-		"Waiting for", q.WaitingFor, "Group", q.Group, "Lag", human.Number(q.Lag),
+		"Waiting for", q.WaitingFor, "Group", q.Group, "Lag", lag,
 		"Rows", fmt.Sprintf("%d processed, %d produced, %d late, %d failed, %d dropped",
 			q.Processed, q.Produced, q.Late, q.Failed, q.Dropped),
 		"Skipped", skippedText(q, false), "Ignored", skippedText(q, true), "Failed row", q.LastRowError)

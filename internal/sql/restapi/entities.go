@@ -101,7 +101,7 @@ func queryDetails(q api.Query) object {
 		"processed": q.Processed, "produced": q.Produced, "late": q.Late, "failed": q.Failed, "dropped": q.Dropped,
 		"skipped": append([]api.Skipped{}, q.Skipped...), "lastRowError": q.LastRowError, "waitingFor": q.WaitingFor,
 		"creator": q.Creator, "nextCreator": q.NextCreator, "copied": q.IsCopied, "nextGroup": q.NextGroup,
-		"mirror":       q.Mirror,
+		"mirror": q.Mirror, "partial": q.IsPartial,
 		"sourceTopics": nonNil(q.SourceTopics), "sinkTopic": q.SinkTopic, "deadLetterTopic": q.DeadLetterTopic,
 	}
 	if !q.EarlierSkips.LastSkipped.IsZero() {

@@ -44,7 +44,8 @@ func hintFor(err error) string {
 	case is(kerr.GroupAuthorizationFailed, kerr.TransactionalIDAuthorizationFailed, kerr.TopicAuthorizationFailed,
 		kerr.ClusterAuthorizationFailed):
 		return "the user of the SQL service needs Read on the input topics, Write on the output topics, " +
-			"and All on the groups, topics and transactional IDs whose names start with that of the query's group"
+			"and All on the groups, topics and transactional IDs whose names start with that of the query's group; " +
+			"for the query's creator, " + client.DelayTargetHint
 	}
 	if hint, ok := client.Hint(err); ok {
 		return hint

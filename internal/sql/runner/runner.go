@@ -18,6 +18,7 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -102,6 +103,9 @@ const (
 type Runner struct {
 	config  Config
 	process streamsProcess
+	// recentPeers is the cache of RecentStatus. isAskingPeers is true while a caller refreshes it.
+	recentPeers   atomic.Pointer[peerStatuses]
+	isAskingPeers atomic.Bool
 
 	mu sync.Mutex
 	// jobs includes a job that is stopping, so that no two instances of one ID run at the same time.

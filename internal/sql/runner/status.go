@@ -40,8 +40,11 @@ type Status struct {
 	WaitingFor task.Obstacle `json:"waitingFor,omitzero"`
 	// Counts begins at Start.
 	instance.Counts
-	// Nodes has the status on each node that has responded, by Config.Self. Only ClusterStatuses sets it.
+	// Nodes has the status on each node that has responded, by Config.Self. It is set only in a sum.
 	Nodes map[string]Status `json:"nodes,omitempty"`
+	// IsPartial is true if a member of the job's group has not responded. The state of its tasks is unknown, and the
+	// sums lack them.
+	IsPartial bool `json:"-"`
 }
 
 // Status returns the status of a job on this node, and reports whether the job is started. It does not block.
@@ -61,40 +64,98 @@ func (r *Runner) localStatuses() map[string]Status {
 	return statuses
 }
 
-// statusTimeout is how long ClusterStatuses waits for a node.
-const statusTimeout = time.Second
+const (
+	// statusTimeout is how long a node may take to report its statuses.
+	statusTimeout = time.Second
+	// maxStatusAge is how long RecentStatus uses the statuses of other nodes.
+	maxStatusAge = time.Second
+)
+
+// peerStatuses holds the statuses of the other nodes that have responded, by node and job. It is immutable.
+type peerStatuses struct {
+	at     time.Time
+	byNode map[string]map[string]Status
+}
 
 // ClusterStatuses returns the status of each job by ID, summed over the nodes. It sends one request to each node, and
 // leaves out a node that does not respond within a second.
 func (r *Runner) ClusterStatuses(ctx context.Context) map[string]Status {
+	peers, totals := r.askPeers(ctx), map[string]Status{}
+	for _, j := range r.list() {
+		totals[j.id] = r.total(j.id, peers)
+	}
+	for _, statuses := range peers.byNode {
+		for id := range statuses {
+			if _, ok := totals[id]; !ok {
+				totals[id] = r.total(id, peers)
+			}
+		}
+	}
+	return totals
+}
+
+// RecentStatus is like ClusterStatuses for one job, but is cheap enough for each lookup. It asks the other nodes about
+// once per second, and uses their last responses in between.
+func (r *Runner) RecentStatus(ctx context.Context, id string) Status {
+	peers := r.recentPeers.Load()
+	if peers != nil && time.Since(peers.at) < maxStatusAge {
+		return r.total(id, peers)
+	}
+	if r.isAskingPeers.CompareAndSwap(false, true) {
+		defer r.isAskingPeers.Store(false)
+	} else if peers != nil && time.Since(peers.at) < maxStatusAge+statusTimeout {
+		return r.total(id, peers)
+	}
+	// Other callers use the result too, so the end of ctx must not make the nodes look unavailable.
+	peers = r.askPeers(context.WithoutCancel(ctx))
+	r.recentPeers.Store(peers)
+	return r.total(id, peers)
+}
+
+func (r *Runner) askPeers(ctx context.Context) *peerStatuses {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	nodes := r.nodes()
 	responses := make([]peerResponse, len(nodes))
 	var calls sync.WaitGroup
 	for i, node := range nodes {
-		if node == r.config.Self {
-			responses[i].Statuses = r.localStatuses()
-		} else {
+		if node != r.config.Self {
 			calls.Go(func() { responses[i], _ = r.call(ctx, node, peerRequest{Statuses: true}) })
 		}
 	}
 	calls.Wait()
-	totals := map[string]Status{}
+	peers := &peerStatuses{at: time.Now(), byNode: map[string]map[string]Status{}}
 	for i, response := range responses {
-		for id, status := range response.Statuses {
-			total := totals[id]
-			total.add(nodes[i], status)
-			totals[id] = total
+		if response.Statuses != nil {
+			peers.byNode[nodes[i]] = response.Statuses
 		}
 	}
-	for id, total := range totals {
-		if total.State == Running && total.Tasks == 0 {
-			total.State = Starting // The tasks are moving, or their node has failed.
-			totals[id] = total
+	return peers
+}
+
+// total sums up the status of a job on this node and on the others.
+func (r *Runner) total(id string, peers *peerStatuses) (total Status) {
+	var members []string
+	if j, err := r.find(id); err == nil {
+		total.add(r.config.Self, j.status())
+		if in, _ := j.current(); in != nil {
+			members = in.Peers()
 		}
 	}
-	return totals
+	for _, node := range sorts.SortedKeys(peers.byNode) {
+		if status, ok := peers.byNode[node][id]; ok {
+			total.add(node, status)
+		}
+	}
+	for _, node := range members {
+		if _, ok := total.Nodes[node]; !ok {
+			total.IsPartial = true
+		}
+	}
+	if total.State == Running && total.Tasks == 0 {
+		total.State = Starting // The tasks are moving, or their node has failed.
+	}
+	return total
 }
 
 // nodes returns the sorted names of this node and of the members of all groups.

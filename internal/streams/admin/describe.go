@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -13,6 +12,7 @@ import (
 	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	cluster "moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/kafka/backlog"
 	"moldau.dev/moldau/internal/streams/plan"
 	"moldau.dev/moldau/internal/streams/planstore"
 	"moldau.dev/moldau/internal/streams/task"
@@ -259,6 +259,7 @@ func (d *Description) addSources(logs map[string][]cluster.PartitionOffsets, com
 	}
 	// A forged plan could repeat a topic with many partitions in every subtopology.
 	seen := map[string]bool{}
+	var total backlog.Total
 	for i, sub := range d.Plan.Subtopologies {
 		tasks := 0
 		for _, t := range sub.Topics(plan.Source) {
@@ -267,13 +268,17 @@ func (d *Description) addSources(logs map[string][]cluster.PartitionOffsets, com
 			}
 			seen[t.Name] = true
 			source := Source{Topic: t.Name, Partitions: []Partition{}}
+			var inTopic backlog.Total
 			for _, log := range logs[t.Name] {
 				p := positionIn(log, committed)
 				p.Task = taskID(d.Plan.SubtopologyID(i), p.Partition)
 				p.ProcessID = owners[p.Task]
-				source.Partitions, source.Lag = append(source.Partitions, p), addKnown(source.Lag, p.Lag)
+				source.Partitions = append(source.Partitions, p)
+				inTopic.Add(p.Lag)
+				total.Add(p.Lag)
 			}
-			d.Sources, d.Lag = append(d.Sources, source), addKnown(d.Lag, source.Lag)
+			source.Lag = inTopic.Value()
+			d.Sources, d.Lag = append(d.Sources, source), total.Value()
 			tasks = max(tasks, len(source.Partitions))
 		}
 		d.Tasks += tasks
@@ -286,19 +291,11 @@ func positionIn(log cluster.PartitionOffsets, committed kadm.OffsetResponses) Pa
 	if ok && o.At >= 0 {
 		p.CommittedOffset = &o.At
 	}
-	if log.StartOffset != nil && log.EndOffset != nil {
-		// Records that retention has deleted do not count.
-		p.Lag = new(max(0, *log.EndOffset-max(*log.StartOffset, o.At)))
+	if log.StartOffset != nil && log.EndOffset != nil && o.Err == nil {
+		position := backlog.Position{Offset: o.At, LogStartOffset: *log.StartOffset, HighWatermark: *log.EndOffset}
+		p.Lag = new(position.Lag())
 	}
 	return p
-}
-
-// addKnown returns the sum of the values that are not nil, or nil if both are.
-func addKnown(a, b *int64) *int64 {
-	if a == nil || b == nil {
-		return cmp.Or(a, b)
-	}
-	return new(*a + *b)
 }
 
 // instancesOf combines the members of a streams group by process ID.

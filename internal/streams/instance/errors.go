@@ -95,7 +95,7 @@ func withPermissionHint(application string, err error) error {
 		needed = "Write on the transactional IDs with the prefix %s-"
 	case errors.Is(err, kerr.TopicAuthorizationFailed), errors.Is(err, kerr.ClusterAuthorizationFailed):
 		needed = "Read on the input topics, Write on the output topics and the dead-letter topic, " +
-			"and Create, Read, Write and Delete on the topics with the prefix %s-"
+			"and Create, Read, Write and Delete on the topics with the prefix %s-; " + client.DelayTargetHint
 	default:
 		return err
 	}

@@ -33,6 +33,10 @@ func (h *Handlers) DescribeProducers(
 		if topicErr == nil {
 			topicErr = kafka.ValidateTopicName(t.Topic)
 		}
+		var deadLetterProblem string
+		if queues != nil && rc.Allows(kmsg.ACLOperationDescribeConfigs, request.Group(string(group))) {
+			deadLetterProblem = h.Shares.DeadLetterProblem(string(group), t.Topic)
+		}
 		fromOffsets, requested := observed.Get[observed.PartitionOffsets](&t.UnknownTags)
 		for _, p := range t.Partitions {
 			tp := kafka.TopicPartition{Topic: t.Topic, Partition: p}
@@ -40,7 +44,8 @@ func (h *Handlers) DescribeProducers(
 				seen[tp] = true
 				result := h.describeProducers(tp, topicErr)
 				if requested && topicErr == nil {
-					h.addDiagnostics(rc, tp, kafka.Offset(fromOffsets[p]), queues[tp], &result.UnknownTags)
+					from := kafka.Offset(fromOffsets[p])
+					h.addDiagnostics(rc, tp, from, queues[tp], deadLetterProblem, &result.UnknownTags)
 				}
 				topic.Partitions = append(topic.Partitions, result)
 			}
@@ -91,7 +96,8 @@ func (h *Handlers) describeProducers(tp kafka.TopicPartition, err error) kmsg.De
 // Differs from Kafka: a client can set a tagged field in DescribeProducers to ask which consumers fetch from a
 // partition. `moldau groups explain` uses this.
 func (h *Handlers) addDiagnostics(
-	rc *request.Context, tp kafka.TopicPartition, from kafka.Offset, queue *observed.Queue, tags *kmsg.Tags,
+	rc *request.Context, tp kafka.TopicPartition, from kafka.Offset, queue *observed.Queue, deadLetterProblem string,
+	tags *kmsg.Tags,
 ) {
 	r, err := h.Replicas.Replica(tp)
 	if err != nil || r.Log().Offline() != nil {
@@ -101,7 +107,7 @@ func (h *Handlers) addDiagnostics(
 		from = kafka.Offset(queue.StartOffset)
 	}
 	seen := r.Observe(from)
-	seen.Queue = queue
+	seen.Queue, seen.DeadLetterProblem = queue, deadLetterProblem
 	if !rc.Allows(kmsg.ACLOperationDescribeConfigs, request.Topic(tp.Topic)) {
 		seen.Retention = observed.Retention{}
 	}

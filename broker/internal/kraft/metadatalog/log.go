@@ -51,6 +51,12 @@ type Log struct {
 	reserve reserve
 }
 
+// DirPerm is the permission mode of the log's directory before the umask is applied.
+//
+// Differs from Kafka: the directory of the metadata log and new log directories give no access to other local users,
+// because they hold passwords and records. Kafka leaves this to the umask.
+const DirPerm = 0o750
+
 // CreateDir creates the metadata partition's directory in logDir, with the partition.metadata file that Apache Kafka
 // expects, and returns its path. It does nothing if that file exists.
 func CreateDir(fsys vfs.FS, logDir string) (string, error) {
@@ -59,7 +65,7 @@ func CreateDir(fsys vfs.FS, logDir string) (string, error) {
 	if err != nil || exists {
 		return dir, err
 	}
-	if err := fsys.MkdirAll(dir, 0o755); err != nil {
+	if err := fsys.MkdirAll(dir, DirPerm); err != nil {
 		return dir, err
 	}
 	if err := fsys.SyncDir(logDir); err != nil {

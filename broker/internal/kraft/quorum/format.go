@@ -64,7 +64,7 @@ func IsFormatted(fsys vfs.FS, dir string) (bool, error) {
 // must write meta.properties. Format replaces the snapshot of an earlier attempt, and does not modify an existing log.
 func Format(fsys vfs.FS, dir string, o FormatOptions, now time.Time) error {
 	partitionDir := filepath.Join(dir, metadatalog.DirName)
-	if err := fsys.MkdirAll(partitionDir, 0o755); err != nil {
+	if err := fsys.MkdirAll(partitionDir, metadatalog.DirPerm); err != nil {
 		return fmt.Errorf("format %s: %w", dir, err)
 	}
 	if err := fsys.SyncDir(dir); err != nil {

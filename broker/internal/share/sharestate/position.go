@@ -10,8 +10,8 @@ import (
 type Position struct {
 	Group          string
 	TopicPartition kafka.TopicPartition
-	// First is the first offset that is neither acknowledged nor archived. Complete is the number of acknowledged or
-	// archived offsets after it.
+	// First is the first offset that is neither acknowledged nor archived, or -1 until the group has a start offset.
+	// Complete is the number of acknowledged or archived offsets after it.
 	First    kafka.Offset
 	Complete int64
 	// Retrying is the number of records that wait for the end of a back-off.
@@ -19,11 +19,11 @@ type Position struct {
 	Totals   Totals
 }
 
-// Positions returns the consumption progress of every share partition that has a start offset, in unspecified order.
+// Positions returns the consumption progress of every share partition, in unspecified order.
 func (s *Shard) Positions(now time.Time) (all []Position) {
 	for key, state := range s.states {
 		topic := s.image.TopicByID(key.TopicID)
-		if topic == nil || state.StartOffset < 0 {
+		if topic == nil {
 			continue
 		}
 		p := Position{

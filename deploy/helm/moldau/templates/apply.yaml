@@ -1,6 +1,7 @@
 {{- define "moldau.applyScript" -}}
 file=/mnt/shared/config/cluster.yaml
-moldau cluster health --wait 10m
+{{- /* The exit code 4 means that the health is unknown, as it is for a user who may not describe all topics. */}}
+moldau cluster health --wait 10m || [ $? = 4 ]
 {{- with .Values.apply.registryLogin }}{{ if .user }}
 moldau apply -f $file --yes --only users,acls
 echo 'basic.auth.user.info={{ .user }}:{{ printf "${env:%s}" .passwordEnv }}' >>"$MOLDAU_CONFIG"

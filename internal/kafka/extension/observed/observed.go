@@ -128,8 +128,21 @@ type PartitionOffsets map[int32]int64
 type Offsets []int64
 
 // Timestamps maps each requested offset to the timestamp, in milliseconds, of the first batch in the log at or after
-// that offset. The entry is missing if that batch has no timestamp.
+// that offset, apart from transaction markers and aborted batches. The value is NoRecord if there is no such batch. The
+// entry is missing if the timestamp is unknown.
 type Timestamps map[int64]int64
+
+// NoRecord is later than any timestamp, so that earlier releases also derive the age 0 from it.
+const NoRecord = math.MaxInt64
+
+// Age returns the age of the first record that waits at an offset, or 0 if none waits. ok is false if it is unknown.
+func (t Timestamps) Age(offset int64, now time.Time) (age time.Duration, ok bool) {
+	ms, ok := t[offset]
+	if !ok {
+		return 0, false
+	}
+	return time.Duration(max(0, now.UnixMilli()-ms)) * time.Millisecond, true
+}
 
 // Partition holds the lag diagnostics that a broker reports for its replica of a partition: log offsets, retention, and
 // the consumers that fetch from it.
@@ -156,6 +169,9 @@ type Partition struct {
 	// Queue is the state of the share group that the request asked about. It is nil if the request named no share
 	// group, or if that group does not fetch from this partition leader.
 	Queue *Queue `json:"queue,omitempty"`
+	// DeadLetterProblem tells why the settings or the ACLs keep the dead letters of that share group from being
+	// written. It is set only for a client that may describe the group's configuration.
+	DeadLetterProblem string `json:"deadLetterProblem,omitempty"`
 }
 
 // ShareGroup is a share group ID. A client sends it with DescribeProducers to request that group's delivery state

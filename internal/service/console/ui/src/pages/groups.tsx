@@ -13,7 +13,7 @@ export interface GroupRow {
   group: string;
   type: string;
   state: string;
-  members: number;
+  members: number | null;
   lag: Long | null;
   out: number | null;
   trend: number | null;
@@ -51,7 +51,7 @@ export interface GroupDescription {
 
 interface Explanation {
   summary: string;
-  timeLagMs: number;
+  timeLagMs: number | null;
   findings: {
     cause: string;
     summary: string;

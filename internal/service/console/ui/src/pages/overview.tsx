@@ -30,7 +30,7 @@ function Health({ of: c }: { of: Cluster }) {
   if (c.healthError || c.restricted) {
     return (
       <p class={`note problem ${c.healthError ? "bad" : ""}`} role="status">
-        {c.healthError ?? "No problem is visible. Checking the quorum and the disks needs Describe on the cluster."}
+        {c.healthError ?? "No problem is visible. A complete check needs Describe on the cluster and on all topics."}
       </p>
     );
   }
@@ -68,7 +68,7 @@ export function Overview() {
                 <Table
                   label="Groups with the highest lag"
                   rows={c.behind}
-                  empty="No groups are lagging."
+                  empty={c.problem ? "No group is known to lag." : "No groups are lagging."}
                   columns={[
                     ["Group", (g) => queryLink(g.group) ?? <Link to="groups" name={g.group} />],
                     [">Lag", (g) => number(g.lag)],

@@ -24,6 +24,7 @@ interface Description {
     waitingFor?: string;
     lastRowError?: string;
     copied?: boolean;
+    partial?: boolean;
     skipped?: { reason: string; count: Long; expected: boolean }[];
     earlierSkips?: { skipped?: Record<string, Long>; lastSkipped: string };
   };
@@ -42,7 +43,10 @@ const useQueries = () =>
 const statementFor = (verb: string, id: string) => `${verb.toUpperCase()} ${quoteName(id)};`;
 
 const tones: Record<string, Tone> = { RUNNING: "good", PAUSED: "plain", ERROR: "bad" };
-const state = ({ moldau: q }: Description) => <Badge tone={tones[q.state] ?? "warn"}>{q.state.toLowerCase()}</Badge>;
+const state = ({ moldau: q }: Description) => {
+  const name = q.partial && q.state === "RUNNING" ? "UNKNOWN" : q.state;
+  return <Badge tone={tones[name] ?? "warn"}>{name.toLowerCase()}</Badge>;
+};
 const sink = (q: Description) => q.sinks[0] ?? "a client";
 
 const skipped = (q: Description, expected: boolean) =>
@@ -52,6 +56,7 @@ const skipped = (q: Description, expected: boolean) =>
 const notes = ({ moldau: q }: Description) =>
   [
     q.error,
+    q.partial && "A node does not respond, so the state of its tasks is unknown.",
     q.copied && "It was copied from another cluster, in which it may still run.",
     q.replacement,
     q.waitingFor && `It is waiting for ${q.waitingFor}.`,

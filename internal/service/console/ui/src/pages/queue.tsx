@@ -15,12 +15,13 @@ interface DelayTopic {
 }
 
 interface Status {
-  waiting: Long;
-  inFlight: Long;
-  retrying: Long;
+  waiting: Long | null;
+  inFlight: Long | null;
+  retrying: Long | null;
   scheduled: Long | null;
   expired: Long | null;
-  oldestAgeMs: number;
+  oldestAgeMs: number | null;
+  deadLetterProblems: string[];
   delayTopics: DelayTopic[];
 }
 
@@ -77,13 +78,14 @@ export function Queue({ group }: { group: string }) {
               Retrying: number(s.retrying),
               Scheduled: number(s.scheduled),
               Expired: number(s.expired),
-              Dead: number(letters.data?.dead),
+              Dead: number(s.deadLetterProblems.length ? null : letters.data?.dead),
               "Oldest record": s.oldestAgeMs ? duration(s.oldestAgeMs) : none,
             }}
           />
         )}
       </Show>
       <h2>Dead letters</h2>
+      <Problem text={status.data?.deadLetterProblems.join("\n")} />
       <Show of={letters}>{(list) => <DeadLetters group={group} list={list} />}</Show>
       {delayTopics.length > 0 && (
         <div class="row">

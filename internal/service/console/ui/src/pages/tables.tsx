@@ -14,6 +14,7 @@ interface Summary {
   sizeBytes: Long;
   lagRecords: Long;
   lagMs: Long;
+  partial?: boolean;
 }
 
 interface Description extends Summary {
@@ -42,7 +43,8 @@ const state = (t: Summary) => (
 // The count includes replaced and deleted rows while the table has delete files.
 const rowCount = (t: Summary) => (Number(t.deleteFiles) ? "≤ " : "") + number(t.rows);
 
-const lag = (t: Summary) => (Number(t.lagRecords) ? `${count(t.lagRecords, "offset")}, ${duration(t.lagMs)}` : 0);
+const lag = (t: Summary) =>
+  t.partial ? "unknown" : Number(t.lagRecords) ? `${count(t.lagRecords, "offset")}, ${duration(t.lagMs)}` : 0;
 
 export function Tables() {
   const list = command("tables list");

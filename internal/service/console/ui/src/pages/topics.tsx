@@ -184,7 +184,11 @@ function TopicActions({ of: { topic, offsetCount, partitions } }: { of: TopicDes
         submit="Add"
         command={(v) => command("topics add-partitions", [topic], { to: v.to })}
       >
-        <p>Adding partitions changes which partition each key maps to. Partitions cannot be removed later.</p>
+        <p>
+          New partitions cannot be removed, and most keys move to another partition. Consumers can then receive the
+          records of a key out of order, and compaction keeps the key's last record in its old partition.
+        </p>
+        <Impact topic={topic} of="growthImpact" />
         <Field label="New partition count" name="to" type="number" value={String(partitions.length + 1)} required />
       </Action>
       <Action

@@ -41,6 +41,7 @@ interface Usage {
   readers: Use[];
   unknown: Gap[];
   impact: string[];
+  growthImpact: string[];
 }
 
 /** Returns the link to the page of a node. A producer has none. */
@@ -137,23 +138,23 @@ export function TopicUsage({ topic }: { topic: string }) {
   );
 }
 
-/** Names what would break if a topic were deleted. */
-export const Impact = ({ topic }: { topic: string }) => (
+/** Names what would break if a topic were deleted, or got more partitions. */
+export const Impact = ({ topic, of = "impact" }: { topic: string; of?: "impact" | "growthImpact" }) => (
   <section class="full-width">
     <Show of={useUsage(topic)}>
       {(u) => (
         <>
-          {u.impact.length ? (
+          {u[of].length ? (
             <div class="note warn" role="alert">
               <strong>The topic is in use:</strong>
               <ul>
-                {u.impact.map((phrase) => (
+                {u[of].map((phrase) => (
                   <li>{phrase}</li>
                 ))}
               </ul>
             </div>
           ) : (
-            <p class="muted">Nothing is known to use the topic. Consumers without a group are not tracked.</p>
+            <p class="muted">Nothing is known to be affected. Consumers without a group are not tracked.</p>
           )}
           <Gaps of={u.unknown} />
         </>
