@@ -180,7 +180,9 @@ type result struct {
 }
 
 // decode reports whether the command has printed a JSON document.
-func (res *result) decode(document any) bool { return json.Unmarshal(res.stdout.Bytes(), document) == nil }
+func (res *result) decode(document any) bool {
+	return json.Unmarshal(res.stdout.Bytes(), document) == nil
+}
 
 // runMirrors runs a subcommand of "moldau mirrors" in the standby, and kills it after a time limit. It ends the current
 // fault when its time has come.
