@@ -30,7 +30,9 @@ const (
 var settings = map[string]string{
 	"quota.window.size.seconds":            fmt.Sprint(quotaWindow.Seconds()),
 	"controller.quota.window.size.seconds": fmt.Sprint(quotaWindow.Seconds()),
-	// These long intervals prevent session expiry and retention during the scenarios, even on a slow machine.
+	// These long intervals prevent session expiry, retention and the producer snapshots of idle logs during the
+	// scenarios, even on a slow machine.
+	"log.flush.offset.checkpoint.interval.ms":                     "3600000",
 	"group.consumer.session.timeout.ms":                           "1700000",
 	"group.consumer.max.session.timeout.ms":                       "1700000",
 	"group.share.session.timeout.ms":                              "1700000",
