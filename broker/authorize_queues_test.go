@@ -91,6 +91,11 @@ func TestDeadLettersNeedThePermissionsOfTheirAuthor(t *testing.T) {
 		t.Fatalf("without WRITE on the dead-letter topic: got %v", err)
 	}
 	n.allow(kmsg.ACLOperationWrite, kmsg.ACLResourceTypeTopic, "dlq.shop")
+	for _, setting := range []string{expiry[0], "share.delivery.count.limit=2"} {
+		if err := n.setGroup("alice", setting); !errors.Is(err, kerr.InvalidConfig) {
+			t.Fatalf("%s without taking the settings over: got %v", setting, err)
+		}
+	}
 	must.OK(t, n.setGroup("alice", append(expiry, config.DeadLetterAuthorKey+"=User:root@")...))
 	must.Eventually(t, "alice is the author", func() bool {
 		return n.shared.settings.Group("workers").Queue.DeadLetterAuthor.Principal == "User:alice"
@@ -110,6 +115,9 @@ func TestDeadLettersNeedThePermissionsOfTheirAuthor(t *testing.T) {
 	problems := must.Get(n.root.DescribeQueue(t.Context(), "workers"))(t).DeadLetterProblems
 	if len(problems) != 1 || !strings.Contains(problems[0], "alice needs READ on the topic payroll") {
 		t.Errorf("the status has the problems %q", problems)
+	}
+	if err := n.setGroup("root", "moldau.share.record.max.age.ms=0"); !errors.Is(err, kerr.InvalidConfig) {
+		t.Fatalf("root has adopted the dead-letter topic without asking for it: got %v", err)
 	}
 	must.OK(t, n.setGroup("root", config.DeadLetterAuthorKey+"=me"))
 	must.Eventually(t, "the letter is written", func() bool { return stats.DeadLetters.Load() == 1 })

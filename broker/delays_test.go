@@ -355,6 +355,7 @@ func TestSettingThatCopiesRecordsNeedsPermissionForBothEnds(t *testing.T) {
 		allow("later", kadm.OpAlterConfigs)
 		allow("new", kadm.OpCreate)
 		want("iceberg.enable", " True", "needs READ on the topic")
+		want("iceberg.enable", "\x01true", "needs READ on the topic")
 		want("iceberg.enable", "false", "")
 		want("moldau.delay.target", "own", "needs READ on the topic")
 		allow("*", kadm.OpRead)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -65,7 +66,8 @@ func (p *partition) writeToDLQ(dead []sharepartition.DeadLetters) {
 			"queue", p.opts.GroupConfig(p.key.Group).DeadLetterQueueTopicName, "error", err)
 		if errors.Is(err, errAuthorDenied) {
 			log.Warn("Records are waiting because the author of the dead-letter settings lacks a permission", "hint",
-				"grant the permission, or let a user who has it set "+config.DeadLetterAuthorKey+" on the group")
+				"if the readers of the queue may see the records, grant the permission, or let a user who has it set "+
+					config.DeadLetterAuthorKey+" on the group")
 			b.awaitAuthorization()
 			continue
 		} else if isTemporary(err) {
@@ -120,8 +122,12 @@ var errAuthorDenied = errors.New("the author of the group's dead-letter settings
 // cluster had an authorizer, or from an earlier release, have no author.
 func (s *Service) authorize(group *config.Group, source string) error {
 	author := group.Queue.DeadLetterAuthor
-	if author.Principal == "" || group.DeadLetterQueueTopicName == "" {
+	switch mirrored := author.MirroredTopics(); {
+	case author.Principal == "", group.DeadLetterQueueTopicName == "", !s.opts.Config().HasAuthorizer,
+		slices.Contains(mirrored, source):
 		return nil
+	case mirrored != nil:
+		return fmt.Errorf("%w: a mirror has copied the settings for other topics than %s", errAuthorDenied, source)
 	}
 	check := func(op kmsg.ACLOperation, topic string) error {
 		action := acl.Action{
@@ -155,8 +161,8 @@ func (s *Service) DeadLetterProblem(group, source string) string {
 		return ""
 	}
 	if err := s.authorize(settings, source); err != nil {
-		return fmt.Sprintf("failed records wait, because %v; grant the permission, or let a user who has it set %s",
-			err, config.DeadLetterAuthorKey)
+		return fmt.Sprintf("failed records wait, because %v; if the readers of %s may see them, grant the "+
+			"permission, or let a user who has it set %s", err, name, config.DeadLetterAuthorKey)
 	}
 	if err := s.checkQueue(name); err != nil {
 		return fmt.Sprintf("dead letters for %s are dropped: %v", name, err)

@@ -66,9 +66,9 @@ var queueGroupKeys = []Key{
 	},
 	{
 		Name: DeadLetterAuthorKey, Type: String, Default: "", Importance: Low, MoldauOnly: true,
-		Doc: "The client that has last changed the group's dead-letter or expiry settings. Dead letters are written " +
-			"with its permissions. The controller sets this key if it has an authorizer. Setting it to any value " +
-			"makes you the author.",
+		Doc: "The client with whose permissions the group's dead letters are written. If the controller has an " +
+			"authorizer, it sets this key together with the dead-letter topic. Only this client may change the " +
+			"group's other settings. Setting the key to any value makes you the author.",
 	},
 }
 
@@ -78,15 +78,20 @@ const (
 	DeadLetterAuthorKey = "moldau.share.deadletter.author"
 )
 
-// DirectsDeadLetters reports whether a group key decides which records the brokers copy, or where to.
-func DirectsDeadLetters(key string) bool {
-	switch key {
-	case DeadLetterTopicKey, DeadLetterAuthorKey, "errors.deadletterqueue.copy.record.enable",
-		"moldau.share.record.max.age.ms", "moldau.share.expired.deadletter.enable":
-		return true
+// CopyTarget reports whether a topic setting makes the brokers copy the topic's records. target is the topic that
+// receives them, or "" for a table.
+func CopyTarget(name, value string) (target string, copies bool) {
+	switch value = javaTrim(value); name {
+	case DelayTargetKey:
+		return value, value != ""
+	case "iceberg.enable":
+		return "", strings.EqualFold(value, "true")
 	}
-	return false
+	return "", false
 }
+
+// DeadLetterTopic returns the topic that a value of DeadLetterTopicKey names.
+func DeadLetterTopic(value string) string { return javaTrim(value) }
 
 // Author is a client whose setting makes the brokers move records. The zero value stands for the brokers themselves.
 type Author struct {
@@ -97,7 +102,25 @@ type Author struct {
 // String returns the value for DeadLetterAuthorKey.
 func (a Author) String() string { return a.Principal + "@" + a.Host }
 
-func parseAuthor(text string) Author {
+// mirrorPrefix begins the principal of MirrorAuthor.
+const mirrorPrefix = "Mirror:"
+
+// MirrorAuthor returns the author of settings that a mirror has copied from a cluster that does not record authors. It
+// may copy the records of the given topics, and no others.
+func MirrorAuthor(topics []string) Author {
+	return Author{Principal: mirrorPrefix + strings.Join(topics, ",")}
+}
+
+// MirroredTopics returns the argument of MirrorAuthor, or nil for another author.
+func (a Author) MirroredTopics() []string {
+	if list, ok := strings.CutPrefix(a.Principal, mirrorPrefix); ok {
+		return strings.Split(list, ",")
+	}
+	return nil
+}
+
+// ParseAuthor parses a value of DeadLetterAuthorKey.
+func ParseAuthor(text string) Author {
 	if i := strings.LastIndexByte(text, '@'); i >= 0 {
 		return Author{text[:i], text[i+1:]}
 	}
@@ -147,7 +170,7 @@ func groupQueue(v values) GroupQueue {
 		BackoffJitter:     number("moldau.share.retry.backoff.jitter"),
 		MaxAgeMs:          v.int64("moldau.share.record.max.age.ms"),
 		DeadLetterExpired: v.bool("moldau.share.expired.deadletter.enable"),
-		DeadLetterAuthor:  parseAuthor(v.text(DeadLetterAuthorKey)),
+		DeadLetterAuthor:  ParseAuthor(v.text(DeadLetterAuthorKey)),
 	}
 }
 

@@ -203,30 +203,29 @@ func (a *alteration) authorizeTopicSettings(rc *request.Context, image *metadata
 	return nil
 }
 
-// authorizeDeadLetters checks that a client that changes a group's dead-letter settings may write to the topic.
+// authorizeDeadLetters checks that a client that changes a group's settings may write to its dead-letter topic. Nearly
+// every setting of a share group affects which records fail.
 //
-// Differs from Kafka: dead letters are written with the permissions of the client that has last changed the group's
-// dead-letter or expiry settings. That client needs WRITE on the dead-letter topic, and READ on each topic whose
-// records are copied. In Kafka, ALTER_CONFIGS on a group is enough to write to any dead-letter topic, and to copy the
-// group's failed records to a topic that the client may read.
+// Differs from Kafka: dead letters are written with the permissions of the client that has chosen the group's
+// dead-letter topic. That client needs WRITE on the topic, and READ on each topic whose records are copied. Another
+// client must take the settings over to change them. In Kafka, ALTER_CONFIGS on a group is enough to write to any
+// dead-letter topic, and to copy the group's failed records to a topic that the client may read.
 func (a *alteration) authorizeDeadLetters(rc *request.Context, image *metadata.Image) error {
 	var topic string
 	if !a.legacy {
 		topic = image.Config(a.resource)[config.DeadLetterTopicKey]
 	}
-	directs := false
 	for _, op := range a.ops {
-		directs = directs || config.DirectsDeadLetters(op.Name)
 		if op.Name == config.DeadLetterTopicKey && op.Op == kmsg.IncrementalAlterConfigOpDelete {
 			topic = ""
 		} else if op.Name == config.DeadLetterTopicKey {
 			topic = *op.Value
 		}
 	}
-	topic = strings.TrimSpace(topic)
-	if directs && topic != "" && rc.Authorize(kmsg.ACLOperationWrite, request.Topic(topic)) != nil {
+	topic = config.DeadLetterTopic(topic)
+	if topic != "" && rc.Authorize(kmsg.ACLOperationWrite, request.Topic(topic)) != nil {
 		return kafka.Errorf(kerr.TopicAuthorizationFailed,
-			"Changing the dead-letter or expiry settings of a group needs WRITE on its dead-letter topic.")
+			"Changing the settings of a group needs WRITE on its dead-letter topic.")
 	}
 	return nil
 }

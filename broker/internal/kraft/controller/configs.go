@@ -282,7 +282,9 @@ func (c *Core) alterResources(
 		}
 		delete(counts, resource)
 		if err == nil {
-			c.signDeadLetterSettings(&change, author)
+			err = c.signDeadLetterSettings(&change, author)
+		}
+		if err == nil {
 			err = cmp.Or(c.checkNotMirrored(&change), c.checkConfigChange(&change))
 		}
 		if err == nil {
@@ -296,22 +298,32 @@ func (c *Core) alterResources(
 	return records, results
 }
 
-// signDeadLetterSettings makes a client the author of a group's dead-letter settings, if it changes one of them.
-func (c *Core) signDeadLetterSettings(change *configChange, author config.Author) {
-	directs := func(r *metadata.ConfigRecord) bool { return config.DirectsDeadLetters(r.Name) }
-	if change.resource.Type != metadata.ResourceGroup ||
-		!slices.ContainsFunc(slices.Concat(change.altered, change.implied), directs) {
-		return
+// signDeadLetterSettings makes a client that changes a group's settings their author. It fails if the client would
+// adopt a dead-letter topic of another author without asking for that, because the client's permissions could then
+// release records to that author.
+func (c *Core) signDeadLetterSettings(change *configChange, author config.Author) error {
+	records := slices.Concat(change.altered, change.implied)
+	if change.resource.Type != metadata.ResourceGroup || len(records) == 0 {
+		return nil
 	}
+	var signature *string
+	topic := config.DeadLetterTopic(change.resultingConfigs()[config.DeadLetterTopicKey])
 	isSignature := func(r *metadata.ConfigRecord) bool { return r.Name == config.DeadLetterAuthorKey }
+	if c.options.Config.Broker.HasAuthorizer && author.Principal != "" && topic != "" {
+		signature = new(author.String())
+		former := config.ParseAuthor(change.existing[config.DeadLetterAuthorKey]).Principal
+		adopts := former != "" && former != author.Principal &&
+			topic == config.DeadLetterTopic(change.existing[config.DeadLetterTopicKey])
+		if adopts && !slices.ContainsFunc(change.altered, isSignature) {
+			return kafka.Errorf(kerr.InvalidConfig, "%s has set the group's dead-letter topic %s. To change a "+
+				"setting, unset %s, or set %s=me to write to that topic with your own permissions.",
+				former, topic, config.DeadLetterTopicKey, config.DeadLetterAuthorKey)
+		}
+	}
 	change.altered = slices.DeleteFunc(change.altered, isSignature)
 	change.implied = slices.DeleteFunc(change.implied, isSignature)
-	var signature *string
-	if c.options.Config.Broker.HasAuthorizer && author.Principal != "" &&
-		change.resultingConfigs()[config.DeadLetterTopicKey] != "" {
-		signature = new(author.String())
-	}
 	change.set(config.DeadLetterAuthorKey, signature)
+	return nil
 }
 
 func resourceOf(t kmsg.ConfigResourceType, name string) metadata.ConfigResource {
