@@ -188,12 +188,16 @@ func (s *site) setForGroup(group, name, value string) {
 	must.OK(s.t, kerr.ErrorForCode(must.Get(req.RequestWith(s.t.Context(), s.Client()))(s.t).Resources[0].ErrorCode))
 }
 
+// settingOfGroup returns "" for one of Moldau's own settings that is not set.
 func (s *site) settingOfGroup(group, name string) string {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.Resources = []kmsg.DescribeConfigsRequestResource{{
 		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group, ConfigNames: []string{name},
 	}}
-	return *must.Get(req.RequestWith(s.t.Context(), s.Client()))(s.t).Resources[0].Configs[0].Value
+	if configs := must.Get(req.RequestWith(s.t.Context(), s.Client()))(s.t).Resources[0].Configs; len(configs) > 0 {
+		return *configs[0].Value
+	}
+	return ""
 }
 
 func TestShareGroupGetsItsSettingsWithItsFirstOffsets(t *testing.T) {
@@ -367,5 +371,115 @@ func TestPromotionAbortsATransactionThatStaysOpenInTheSource(t *testing.T) {
 	standby.mirror(source)
 	if got := standby.promote().Topics[0].Aborted; len(got) != 1 {
 		t.Errorf("got the aborted transactions %v, want one", got)
+	}
+}
+
+func TestRecreatedTopicWithTheSameLastBatchIsCopiedAgain(t *testing.T) {
+	source, standby := startPair(t)
+	at := time.Now()
+	load := func(first string) {
+		producer := source.Client(kgo.DisableIdempotentWrite())
+		for _, value := range []string{first, "last"} {
+			r := &kgo.Record{Topic: "a", Value: []byte(value), Timestamp: at}
+			must.OK(t, producer.ProduceSync(t.Context(), r).FirstErr())
+		}
+	}
+	load("wrong")
+	standby.mirror(source)
+	standby.awaitEnd("a", 2)
+	must.Get(source.kadm.DeleteTopic(t.Context(), "a"))(t)
+	standby.awaitHalt(mirrortag.Deleted)
+	source.CreateTopic("a", 1)
+	load("right")
+	standby.awaitHalt(mirrortag.Recreated)
+	standby.follow(source, "unverified wrong", "unverified last")
+	standby.WantRecords("a", "right", "last")
+}
+
+func TestFailbackRestoresWhatOnlyTheOldSourceHasCompacted(t *testing.T) {
+	old, active := startPair(t, "segment.ms=1", "min.cleanable.dirty.ratio=0")
+	old.put("k", "1")
+	old.put("k", "2")
+	old.put("other", "x")
+	active.mirror(old)
+	active.awaitEnd("a", 3)
+	active.failover()
+	old.set("cleanup.policy", "compact")
+	old.awaitCompacted(1)
+	old.follow(active)
+	old.WantRecords("a", "1", "2", "x")
+}
+
+// commitAfterFailover commits the record "late" in the old source, after the failover has aborted it in the other one.
+func commitAfterFailover(old, active *site) {
+	t := old.t
+	old.put("first", "x")
+	producer := old.Client(kgo.TransactionalID("t"), kgo.TransactionTimeout(10*time.Minute))
+	must.OK(t, producer.BeginTransaction())
+	late := &kgo.Record{Topic: "a", Key: []byte("k"), Value: []byte("late")}
+	must.OK(t, producer.ProduceSync(t.Context(), late).FirstErr())
+	active.mirror(old)
+	active.awaitEnd("a", 2)
+	active.failover()
+	must.OK(t, client.CommitTransaction(t.Context(), producer))
+	old.WantRecords("a", "x", "late")
+}
+
+func TestFailbackSavesACommitWhoseAbortTheSourceHasCompacted(t *testing.T) {
+	t.Parallel()
+	old := startSite(t, 1)
+	active := startSite(t, 1, "log.cleaner.backoff.ms=10", "producer.id.expiration.ms=1",
+		"producer.id.expiration.check.interval.ms=10")
+	old.CreateTopic("a", 1, append(slices.Clone(compacted), "delete.retention.ms=60000")...)
+	commitAfterFailover(old, active)
+	active.set("delete.retention.ms", "1")
+	must.Eventually(t, "the marker is removed", func() bool {
+		active.put("other", "y")
+		reader := active.Client(kgo.KeepControlRecords(), kgo.ConsumePartitions(
+			map[string]map[int32]kgo.Offset{"a": {0: kgo.NewOffset().At(1)}}))
+		defer reader.Close()
+		records := reader.PollRecords(t.Context(), 1).Records()
+		return len(records) > 0 && records[0].Offset > 2
+	})
+	old.follow(active, "unverified late")
+}
+
+func TestGroupReadsATransactionThatAnUndoneFailoverHadAborted(t *testing.T) {
+	source, standby := startPair(t)
+	commitAfterFailover(source, standby)
+	standby.commit("report", 3)
+	plan := must.Get(standby.admin.PlanFailback(t.Context(), admin.FailbackRequest{Selection: east, Force: true}))(t)
+	must.OK(t, standby.admin.Failback(t.Context(), plan, new(savedValues)))
+	standby.awaitOffset("report", 1)
+}
+
+func TestResetOfTheStandbysGroupOutlastsAResync(t *testing.T) {
+	source, standby := startFailedOverPair(t, "0", "1", "2")
+	standby.commit("report", 3)
+	source.follow(standby)
+	source.promote()
+	standby.commit("report", 0)
+	standby.follow(source)
+	standby.awaitProblem("offsets of the group report are not copied")
+	standby.awaitOffset("report", 0)
+}
+
+func TestShareGroupOfALocalTopicKeepsItsSettings(t *testing.T) {
+	source, standby := startPair(t)
+	standby.CreateTopic("payroll", 1)
+	start := func(s *site, topic string) {
+		must.Eventually(t, "the group has a start offset", func() bool {
+			s.kadm.AlterShareGroupOffsets(t.Context(), "q", kadm.Offsets{topic: {0: {Topic: topic}}})
+			queue := &client.Group{Group: "q", Type: client.ShareGroup}
+			return len(client.FetchProgress(t.Context(), s.Client(), queue)["q"].Offsets) > 0
+		})
+	}
+	start(standby, "payroll")
+	source.setForGroup("q", "moldau.share.record.max.age.ms", "1")
+	start(source, "a")
+	standby.mirror(source)
+	standby.awaitProblem("also consumes the local topic payroll")
+	if got := standby.settingOfGroup("q", "moldau.share.record.max.age.ms"); got != "" {
+		t.Errorf("the records of the local queue expire after %s ms", got)
 	}
 }

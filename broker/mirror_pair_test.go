@@ -282,7 +282,7 @@ func TestRecreatedTopicHaltsThePartition(t *testing.T) {
 	source.CreateTopic("a", 1)
 	must.OK(t, send(t, source.Client(), "a", "new"))
 	standby.awaitHalt(mirrortag.Recreated)
-	standby.follow(source, "old")
+	standby.follow(source, "unverified old")
 	standby.WantRecords("a", "new")
 }
 
@@ -532,7 +532,7 @@ func TestShareGroupThatABackoffHoldsBackIsReported(t *testing.T) {
 func TestShareGroupKeepsItsOffsetAndSettings(t *testing.T) {
 	source, standby := startPair(t)
 	source.Produce("a", "0", "1")
-	const key = "share.isolation.level"
+	const key = "moldau.share.record.max.age.ms"
 	alter := func(op kmsg.IncrementalAlterConfigOp, name, value string) {
 		must.Get(source.Client().Request(t.Context(), &kmsg.IncrementalAlterConfigsRequest{
 			Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
@@ -541,20 +541,14 @@ func TestShareGroupKeepsItsOffsetAndSettings(t *testing.T) {
 			}},
 		}))(t)
 	}
-	alter(kmsg.IncrementalAlterConfigOpSet, key, "read_committed")
+	alter(kmsg.IncrementalAlterConfigOpSet, key, "60000")
 	standby.mirror(source)
 	must.Eventually(t, "the start offset is copied", func() bool {
 		source.kadm.AlterShareGroupOffsets(t.Context(), "q", offsetInA(1))
 		queue := &client.Group{Group: "q", Type: client.ShareGroup}
 		return client.FetchProgress(t.Context(), standby.Client(), queue)["q"].Offsets["a"][0].At == 1
 	})
-	isolation := func() string {
-		req := kmsg.DescribeConfigsRequest{Resources: []kmsg.DescribeConfigsRequestResource{
-			{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "q", ConfigNames: []string{key}},
-		}}
-		return *must.Get(req.RequestWith(t.Context(), standby.Client()))(t).Resources[0].Configs[0].Value
-	}
-	must.Eventually(t, "the setting is copied", func() bool { return isolation() == "read_committed" })
+	must.Eventually(t, "the setting is copied", func() bool { return standby.settingOfGroup("q", key) == "60000" })
 
 	alter(kmsg.IncrementalAlterConfigOpDelete, key, "")
 	alter(kmsg.IncrementalAlterConfigOpSet, "errors.deadletterqueue.topic.name", "dlq.a")
@@ -562,7 +556,7 @@ func TestShareGroupKeepsItsOffsetAndSettings(t *testing.T) {
 	spec.Topics.Exclude = []string{"dlq.a"}
 	must.OK(t, standby.admin.PutMirror(t.Context(), mirrortag.PutArgs{Spec: *spec}))
 	source.CreateTopic("dlq.a", 1)
-	must.Eventually(t, "the setting is removed", func() bool { return isolation() == "read_uncommitted" })
+	must.Eventually(t, "the setting is removed", func() bool { return standby.settingOfGroup("q", key) == "" })
 	standby.awaitProblem("dead-letter topic dlq.a")
 }
 

@@ -79,7 +79,7 @@ func (s *Service) recoverLostPartition(ctx context.Context, r *replica.Replica, 
 	return nil
 }
 
-// summaryFor returns a summary that was begun while the leader awaited its recovery.
+// summaryFor returns the result of a journal scan that started after the partition began to wait for recovery.
 func (s *Service) summaryFor(ctx context.Context, leader lostLeader) (*lostSummary, error) {
 	if err := s.lost.turn.Acquire(ctx, 1); err != nil {
 		return nil, err

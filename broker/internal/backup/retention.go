@@ -24,7 +24,7 @@ func retentionOf(topic *config.Topic) restorepoint.Retention {
 	return restorepoint.Retention{Ms: topic.RetentionMs, Bytes: topic.RetentionBytes, Policy: strings.Join(policy, ",")}
 }
 
-// relax calls set for each setting of current that would delete records which old keeps, with the value of old.
+// relax calls set with the old value of each setting in which current retains less than old.
 func relax(current, old restorepoint.Retention, set func(name, value string)) {
 	isLower := func(limit, other int64) bool { return limit >= 0 && (other < 0 || limit < other) }
 	if isLower(current.Ms, old.Ms) {

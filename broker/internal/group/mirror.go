@@ -89,7 +89,8 @@ func (e *offsetEdit) weighLocalOffset() (keeps, isConflict bool) {
 	if e.isCopy && (e.isInUse || isAhead && (isRecent || !e.topic.RewindsGroups)) {
 		return true, false
 	}
-	isConflict = e.isInUse || isRecent && (isAhead || e.isCopy)
+	isReset := isOwn && e.isCopy && !isAhead // A copy is never newer than its original.
+	isConflict = e.isInUse || isReset || isRecent && isAhead
 	return isConflict, isConflict
 }
 

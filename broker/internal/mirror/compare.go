@@ -42,9 +42,11 @@ type probe struct {
 	// content is the result of comparing the batches before common.
 	content content
 	aborted []mirrortag.Transaction
-	// undecided and lacksStart are as in mirrortag.PartitionDifference.
-	undecided  kafka.Offset
-	lacksStart bool
+	// undecided, revived and lacksStart are as in mirrortag.PartitionDifference.
+	undecided, revived kafka.Offset
+	lacksStart         bool
+	// retention is that of the source's topic.
+	retention retention
 }
 
 type content int8
@@ -65,6 +67,9 @@ func newProbe(local *replica.Replica, r route, end kafka.Offset) *probe {
 
 // overlaps reports whether both logs still have the offset before common.
 func (p *probe) overlaps() bool { return p.common > max(p.start, p.sourceStart) }
+
+// isCut reports whether the local log has both common and other records, so that a transaction can span common.
+func (p *probe) isCut() bool { return p.overlaps() && p.common < p.end && p.content != contentDiffers }
 
 // leader sends requests about the partitions that one broker of the source leads.
 type leader struct {
@@ -335,10 +340,7 @@ func hasHoles(b record.Batch) bool { return b.Count() <= b.LastOffsetDelta() }
 // findAborted sets aborted and undecided for the partitions that have local records after common. A committed read of
 // an offset lists each aborted transaction that spans it.
 func (l leader) findAborted(ctx context.Context, probes []*probe) {
-	probes = selectProbes(probes, func(p *probe) bool {
-		return p.overlaps() && p.common < p.end && p.content != contentDiffers
-	})
-	for chunk := range slices.Chunk(probes, probesPerFetch) {
+	for chunk := range slices.Chunk(selectProbes(probes, (*probe).isCut), probesPerFetch) {
 		l.read(ctx, chunk, replica.ReadCommitted, func(*probe) int { return record.HeaderSize },
 			func(p *probe, got *kmsg.FetchResponseTopicPartition) {
 				for _, t := range got.AbortedTransactions {
@@ -350,6 +352,27 @@ func (l leader) findAborted(ctx context.Context, probes []*probe) {
 				}
 			})
 	}
+}
+
+// checkLocalTransactions looks at the local transactions that span common, and that findAborted has not listed. It sets
+// revived for the aborted ones. It raises undecided for the others if compaction may have removed the source's abort.
+func (p *probe) checkLocalTransactions(ctx context.Context) error {
+	data, err := awaitLocal(ctx, p.replica, p.common-1, record.HeaderSize)
+	if err != nil {
+		return fmt.Errorf("cannot read the local offset %d: %w", p.common-1, err)
+	}
+	for _, local := range data.AbortedTransactions {
+		isSame := func(t mirrortag.Transaction) bool { return t.ProducerID == local.ProducerID }
+		if !slices.ContainsFunc(p.aborted, isSame) {
+			p.revived = max(p.revived, p.common-max(kafka.Offset(local.FirstOffset), p.start))
+		}
+	}
+	if !p.retention.compacts && !p.log.Config().Cleanup.Compact {
+		return nil
+	}
+	stable, err := p.log.StableOffsetAt(p.common)
+	p.undecided = max(p.undecided, p.common-max(stable, p.start))
+	return err
 }
 
 // read fetches the offset before common from each partition, and calls visit if it gets at least a batch header. The

@@ -9,10 +9,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"pgregory.net/rapid"
 
 	"moldau.dev/moldau/internal/base/proptest"
 	"moldau.dev/moldau/internal/base/verdict"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 func TestLeaderNeedsAMajorityAndNoObjection(t *testing.T) {
@@ -78,4 +80,16 @@ func TestScanFindsExactlyTheErasedKeys(t *testing.T) {
 			t.Fatalf("found offset %d, want one of %v", got, erased)
 		}
 	})
+}
+
+func TestLocalAuthorDoesNotSignTheSourcesSettings(t *testing.T) {
+	local := map[string]string{config.DeadLetterTopicKey: "dlq.local", config.DeadLetterAuthorKey: "User:admin@"}
+	for topic, want := range map[string]string{"dlq.local": "User:admin@", "dlq.other": ""} {
+		merged := translateShareConfigs(local, []kmsg.DescribeConfigsResponseResourceConfig{
+			{Name: config.DeadLetterTopicKey, Value: &topic, Source: kmsg.ConfigSourceGroupConfig},
+		})
+		if got := merged[config.DeadLetterAuthorKey]; got != want {
+			t.Errorf("with %s in the source, the author is %q, want %q", topic, got, want)
+		}
+	}
 }

@@ -138,14 +138,13 @@ func differenceOf(
 	isUnrelated := slices.ContainsFunc(partitions, func(c Comparison) bool { return c.IsRefuted })
 	sorts.SortFunc(partitions, func(a, b Comparison) int { return cmp.Compare(a.Partition, b.Partition) })
 	for _, c := range partitions {
-		switch {
-		case isRelated:
-		case isUnrelated:
-			c.Common, c.UnverifiedEnd, c.Aborted = c.Start, 0, nil
-			c.Recopy = "the source's topic is another one with the same name"
-		default:
-			c.Common, c.UnverifiedEnd, c.Aborted = c.Start, max(c.UnverifiedEnd, c.Common), nil
-			c.Recopy = "the source's topic has another ID, and no record shows that it is a copy"
+		if !isRelated {
+			// The source may have had the records in an earlier topic of that name.
+			c.Common, c.UnverifiedEnd, c.Aborted = c.Start, c.End, nil
+			c.Recopy = "the source's topic has another ID, and nothing shows that it is a copy"
+			if isUnrelated {
+				c.Recopy = "the source's topic is another one with the same name"
+			}
 		}
 		d.IsOriginal = d.IsOriginal || c.IsOriginal && !state.State.IsReadOnly()
 		d.Recopy, d.Partitions = cmp.Or(d.Recopy, c.Recopy), append(d.Partitions, c.PartitionDifference)
@@ -194,7 +193,10 @@ func (s *Service) LocalCompare(ctx context.Context, args CompareArgs) (all []Com
 		l.compare(ctx, probes)
 		l.findAborted(ctx, probes)
 	})
-	retentions := src.compareStarts(ctx, probes)
+	src.compareStarts(ctx, probes)
+	for _, p := range selectProbes(probes, (*probe).isCut) {
+		p.err = p.checkLocalTransactions(ctx)
+	}
 	src.findSharedRecords(ctx, selectProbes(probes, func(p *probe) bool {
 		return !isKnownCopy(image.Topic(p.tp.Topic), image.MirroredTopic(p.tp.Topic), args.SourceIDs[p.tp.Topic])
 	}))
@@ -204,7 +206,7 @@ func (s *Service) LocalCompare(ctx context.Context, args CompareArgs) (all []Com
 		if err != nil {
 			return nil, fmt.Errorf("cannot compare %v: %w", p.tp, err)
 		}
-		c.ExpiredBeforeMs = retentions[p.tp.Topic].expiredBeforeMs
+		c.ExpiredBeforeMs = p.retention.expiredBeforeMs
 		all = append(all, c)
 	}
 	return all, nil
@@ -285,6 +287,8 @@ func (p *probe) comparison(topic metadata.MirroredTopic, halt mirrortag.Halt) (C
 		common, resumeAt = p.start, min(p.start, p.sourceStart)
 	case p.lacksStart:
 		resumeAt = p.sourceStart
+	case topic.State != mirrortag.Mirroring && !p.retention.compacts && p.log.MayBeCompactedFrom(p.sourceStart):
+		resumeAt = p.sourceStart // The source keeps records that local compaction may have removed.
 	}
 	// The tier tells discarded records from new ones by their epochs, so the source must be past these epochs.
 	isFixed := p.log.Config().Cleanup.Compact || resumeAt < p.log.LocalLogStartOffset() ||
@@ -294,12 +298,15 @@ func (p *probe) comparison(topic metadata.MirroredTopic, halt mirrortag.Halt) (C
 	}
 	if epoch := max(p.log.LastEpoch(), topic.OwnEpoch); (p.start < p.end || topic.OwnEpoch > 0) && p.err == nil {
 		c.IsOriginal = p.route.epoch-epoch < kafka.RestoreEpochGap/2
+		// One equal batch is no proof without a failover, because a recreated topic can be loaded with the same batch.
+		c.IsConfirmed = c.IsConfirmed && !c.IsOriginal
 	}
 	c.PartitionDifference = mirrortag.PartitionDifference{
 		Partition: p.tp.Partition, Start: int64(p.start), Common: int64(common), End: int64(p.end),
 		SourceStart: int64(p.sourceStart), SourceEnd: int64(p.sourceEnd), ResumeAt: int64(resumeAt), Aborted: p.aborted,
-		Undecided: int64(p.undecided), LacksStart: p.lacksStart, UnverifiedEnd: int64(unverifiedEnd),
-		IsRefilled: common > p.start && (p.lacksStart || p.log.MayBeCompactedFrom(resumeAt)),
+		Undecided: int64(p.undecided), Revived: int64(p.revived), LacksStart: p.lacksStart,
+		UnverifiedEnd: int64(unverifiedEnd),
+		IsRefilled:    common > p.start && (p.lacksStart || p.log.MayBeCompactedFrom(resumeAt)),
 	}
 	return c, nil
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -27,12 +28,16 @@ type GroupsArgs struct {
 	// Topics names the topics whose consumers are wanted, and OffsetsOf those whose offsets are wanted.
 	Topics    []string `json:"topics"`
 	OffsetsOf []string `json:"offsetsOf,omitempty"`
+	// QueuesOutside names the mirror for Groups.Queues, or is empty.
+	QueuesOutside string `json:"queuesOutside,omitempty"`
 }
 
 // Groups describes the groups that one broker coordinates, by topic.
 type Groups struct {
 	Consumers map[string][]string               `json:"consumers"`
 	Offsets   map[string][]metadata.KeptOffsets `json:"offsets"`
+	// Queues holds, by share group, one of its topics that does not belong to the mirror.
+	Queues map[string]string `json:"queues,omitempty"`
 }
 
 // LocalGroups describes the groups that this broker coordinates.
@@ -43,16 +48,24 @@ func (s *Service) LocalGroups(ctx context.Context, args GroupsArgs) (g Groups, e
 	if err != nil {
 		return g, err
 	}
-	if g.Consumers, err = s.opts.Groups.Subscribers(ctx, args.Topics); err != nil || len(args.OffsetsOf) == 0 {
+	g.Consumers, err = s.opts.Groups.Subscribers(ctx, args.Topics)
+	if err != nil || len(args.OffsetsOf) == 0 && args.QueuesOutside == "" {
 		return g, err
 	}
 	all, err := s.opts.Groups.SaveOffsets(ctx)
 	g.Offsets = map[string][]metadata.KeptOffsets{}
+	g.Queues = map[string]string{}
 	isWanted := selector(args.OffsetsOf)
 	for _, saved := range all {
 		byTopic := map[string][]metadata.KeptOffset{}
 		for _, o := range saved.Offsets {
-			if topic := image.TopicByID(o.TopicID); topic != nil && isWanted(topic.Name) {
+			switch topic := image.TopicByID(o.TopicID); {
+			case topic == nil:
+			case args.QueuesOutside != "":
+				if saved.IsShare && image.MirroredTopic(topic.Name).Mirror != args.QueuesOutside {
+					g.Queues[saved.Group] = topic.Name
+				}
+			case isWanted(topic.Name):
 				byTopic[topic.Name] = append(byTopic[topic.Name],
 					metadata.KeptOffset{Partition: o.Partition, Offset: o.Offset, Metadata: o.Metadata})
 			}
@@ -93,6 +106,19 @@ func (s *Service) findConsumers(
 		d.Consumers = limitList(consumers[d.Topic])
 	}
 	return offsets, nil
+}
+
+// findLocalQueues returns, by share group, a topic that the group consumes and that does not belong to a mirror.
+func (s *Service) findLocalQueues(ctx context.Context, mirror string) (map[string]string, error) {
+	image, found := s.image(), map[string]string{}
+	args := GroupsArgs{MetadataOffset: image.Offset(), QueuesOutside: mirror}
+	for _, r := range callBrokers(ctx, s, image.UnfencedBrokers(), LocalGroups, args, s.LocalGroups) {
+		if err := cmp.Or(r.err, checkGroupCoordinators(image)); err != nil {
+			return nil, unavailable(fmt.Errorf("cannot read the local groups: %w", err))
+		}
+		maps.Copy(found, r.result.Queues)
+	}
+	return found, nil
 }
 
 // prepareGroups moves the offsets of the local groups out of the records that frozen topics are about to discard. It

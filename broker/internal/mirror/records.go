@@ -109,12 +109,7 @@ type abortedTransaction = kmsg.FetchResponseTopicPartitionAbortedTransaction
 // transactions, and those of the open ones that are in aborted.
 func localCursor(ctx context.Context, r *replica.Replica, start, end int64, aborted []abortedTransaction) *cursor {
 	return &cursor{next: start, end: end, read: func(from, end int64) ([]*kgo.Record, int64, error) {
-		deadline := time.Now().Add(syncTimeout)
-		var data *kmsg.FetchResponseTopicPartition
-		err := pollPolicy.Retry(ctx, func() (err error) {
-			data, err = readLocal(r, kafka.Offset(from), chunkBytes)
-			return err
-		}, func(err error, _ int) bool { return errors.Is(err, errNotReadable) && time.Now().Before(deadline) })
+		data, err := awaitLocal(ctx, r, kafka.Offset(from), chunkBytes)
 		if err != nil {
 			return nil, from, err
 		} else if len(data.RecordBatches) == 0 {
@@ -128,6 +123,18 @@ func localCursor(ctx context.Context, r *replica.Replica, start, end int64, abor
 		}
 		return chunk.Records, chunk.Next.Offset, err
 	}}
+}
+
+// awaitLocal is like readLocal, but waits for the records for up to syncTimeout.
+func awaitLocal(
+	ctx context.Context, r *replica.Replica, from kafka.Offset, maxBytes int,
+) (data *kmsg.FetchResponseTopicPartition, err error) {
+	deadline := time.Now().Add(syncTimeout)
+	err = pollPolicy.Retry(ctx, func() (err error) {
+		data, err = readLocal(r, from, maxBytes)
+		return err
+	}, func(err error, _ int) bool { return errors.Is(err, errNotReadable) && time.Now().Before(deadline) })
+	return data, err
 }
 
 // errNotReadable means that a local read must be repeated.

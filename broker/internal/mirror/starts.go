@@ -24,6 +24,7 @@ type retention struct {
 	// A log may be cut down to maxBytes if hasMaxBytes is true.
 	maxBytes    int64
 	hasMaxBytes bool
+	compacts    bool
 }
 
 func parseRetention(configs []kmsg.DescribeConfigsResponseResourceConfig, now time.Time) (r retention) {
@@ -31,7 +32,9 @@ func parseRetention(configs []kmsg.DescribeConfigsResponseResourceConfig, now ti
 	for _, c := range configs {
 		values[c.Name] = *cmp.Or(c.Value, new(string))
 	}
-	if policy, ok := values["cleanup.policy"]; ok && !strings.Contains(policy, "delete") {
+	policy, hasPolicy := values["cleanup.policy"]
+	r.compacts = strings.Contains(policy, "compact")
+	if hasPolicy && !strings.Contains(policy, "delete") {
 		return r
 	}
 	if ms, err := strconv.ParseInt(values["retention.ms"], 10, 64); err == nil && ms >= 0 {
@@ -43,9 +46,9 @@ func parseRetention(configs []kmsg.DescribeConfigsResponseResourceConfig, now ti
 	return r
 }
 
-// compareStarts sets lacksStart. It returns the retention of each topic in which the starts of the logs differ.
-func (s *source) compareStarts(ctx context.Context, probes []*probe) map[string]retention {
-	probes = selectProbes(probes, func(p *probe) bool { return p.start != p.sourceStart })
+// compareStarts sets retention and lacksStart.
+func (s *source) compareStarts(ctx context.Context, probes []*probe) {
+	probes = selectProbes(probes, nil)
 	retentions := map[string]retention{}
 	for _, p := range probes {
 		retentions[p.tp.Topic] = retention{}
@@ -55,21 +58,21 @@ func (s *source) compareStarts(ctx context.Context, probes []*probe) map[string]
 		retentions[name] = parseRetention(resource.Configs, time.Now())
 	}
 	for _, p := range probes {
+		p.retention = retentions[p.tp.Topic]
 		if err := failures[p.tp.Topic]; err != nil {
 			p.err = fmt.Errorf("cannot read the source's retention: %w", err)
 		}
 	}
 	probes = selectProbes(probes, func(p *probe) bool {
-		r := retentions[p.tp.Topic]
+		r := p.retention
 		return p.sourceStart < p.start && (!r.hasMaxBytes || p.replica.TotalSize() < r.maxBytes)
 	})
 	s.askLeaders(probes, func(l leader, probes []*probe) {
 		l.lookUpOffsets(ctx, probes, kafka.NoNode,
-			func(p *probe) int64 { return retentions[p.tp.Topic].expiredBeforeMs },
+			func(p *probe) int64 { return p.retention.expiredBeforeMs },
 			func(p *probe, firstKept kafka.Offset) bool {
 				p.lacksStart = firstKept >= 0 && firstKept < p.start
 				return true
 			})
 	})
-	return retentions
 }

@@ -148,7 +148,7 @@ func (r *round) copyGroups(ctx context.Context) (copied int, isCurrent bool) {
 	}
 	maps.Copy(failed, r.service.importGroups(ctx, ImportArgs{Groups: changed}))
 	for name, h := range r.shareGroups {
-		h.isLocal = !h.isActive && failed[name] != nil
+		h.isLocal = failed[name] != nil
 	}
 	for _, name := range sorts.SortedKeys(failed) {
 		err := failed[name]

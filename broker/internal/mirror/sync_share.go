@@ -6,14 +6,17 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 )
 
@@ -67,7 +70,7 @@ type shareHistory struct {
 	// isActive is true if the group has had members, or was reset to an earlier offset. A start offset that moves
 	// forward shows nothing, because retention moves that of an old copy too.
 	isActive bool
-	// isLocal is true if the group may run only in this cluster, because it is not active and has refused the offsets.
+	// isLocal is true if the group may run in this cluster, because it has refused the offsets.
 	isLocal bool
 	// hasSettings is true if the group's settings have been read once.
 	hasSettings bool
@@ -114,34 +117,43 @@ func (r *round) checkRedelivery(g *sourceGroup) {
 // copyShareConfigs copies the settings of the selected share groups that consume mirrored topics. Without them, a group
 // would lose its dead-letter queue and its isolation level.
 func (r *round) copyShareConfigs(ctx context.Context, selects func(name string, h *shareHistory) bool) {
-	var names []string
-	isMirrored := func(o kadm.Offset) bool { return r.ends[kafka.TopicPartition{Topic: o.Topic}] != nil }
+	topics := map[string][]string{}
 	for _, g := range r.groups {
-		h := r.shareGroups[g.Group.Group]
-		if h != nil && !h.isLocal && selects(g.Group.Group, h) && slices.ContainsFunc(g.offsets, isMirrored) {
-			names = append(names, g.Group.Group)
+		name := g.Group.Group
+		if h := r.shareGroups[name]; h == nil || h.isLocal || !selects(name, h) {
+			continue
 		}
-	}
-	if len(names) == 0 {
-		return
-	}
-	described, requestErr := r.source.readConfigs(ctx, kmsg.ConfigResourceTypeGroupConfig, names)
-	for _, name := range names {
-		// Keep only the local settings that the source does not know, such as Moldau's own if it runs Apache Kafka.
-		resource, local, wanted := described[name], r.service.image().GroupConfig(name), map[string]string{}
-		maps.Copy(wanted, local)
-		for _, c := range resource.Configs {
-			delete(wanted, c.Name)
-			if c.Source == kmsg.ConfigSourceGroupConfig && c.Value != nil {
-				wanted[c.Name] = *c.Value
+		for _, o := range g.offsets {
+			if r.ends[kafka.TopicPartition{Topic: o.Topic}] != nil {
+				topics[name] = slices.Compact(append(topics[name], o.Topic))
 			}
 		}
+	}
+	if len(topics) == 0 {
+		return
+	}
+	names, image := sorts.SortedKeys(topics), r.service.image()
+	described, requestErr := r.source.readConfigs(ctx, kmsg.ConfigResourceTypeGroupConfig, names)
+	localTopics := sync.OnceValues(func() (map[string]string, error) { return r.service.findLocalQueues(ctx, r.name) })
+	for _, name := range names {
+		resource, local := described[name], image.GroupConfig(name)
+		wanted := translateShareConfigs(local, resource.Configs)
+		if wanted[config.DeadLetterTopicKey] != "" && wanted[config.DeadLetterAuthorKey] == "" &&
+			r.service.opts.Config.Broker.HasAuthorizer {
+			wanted[config.DeadLetterAuthorKey] = config.MirrorAuthor(topics[name]).String()
+		}
 		if r.isFull {
-			r.checkDeadLetterTopic(name, wanted["errors.deadletterqueue.topic.name"])
+			r.checkDeadLetterTopic(name, wanted[config.DeadLetterTopicKey])
 		}
 		err := cmp.Or(requestErr, sourceError(resource.ErrorCode))
 		if err == nil && !maps.Equal(wanted, local) {
-			err = r.service.commitAll(ctx, metadata.MirrorChange{Mirror: r.name, Group: name, GroupConfigs: wanted})
+			var found map[string]string
+			if found, err = localTopics(); found[name] != "" {
+				err = kafka.Errorf(kerr.PolicyViolation, "the group also consumes the local topic %s; exclude it "+
+					"from the mirror, or give it the same settings as in the source", found[name])
+			} else if err == nil {
+				err = r.service.commitAll(ctx, metadata.MirrorChange{Mirror: r.name, Group: name, GroupConfigs: wanted})
+			}
 		}
 		r.shareGroups[name].hasSettings = err == nil
 		if err != nil && r.isFull {
@@ -151,6 +163,26 @@ func (r *round) copyShareConfigs(ctx context.Context, selects func(name string, 
 			}, effectOf(err)})
 		}
 	}
+}
+
+// translateShareConfigs returns the settings that a group has in the source. If they have no author, the local author
+// stays, unless a setting changes that it has not approved.
+func translateShareConfigs(
+	local map[string]string, source []kmsg.DescribeConfigsResponseResourceConfig,
+) map[string]string {
+	wanted := map[string]string{}
+	for _, c := range source {
+		if c.Source == kmsg.ConfigSourceGroupConfig && c.Value != nil {
+			wanted[c.Name] = *c.Value
+		}
+	}
+	author := local[config.DeadLetterAuthorKey]
+	if wanted[config.DeadLetterAuthorKey] == "" && author != "" && config.ParseAuthor(author).MirroredTopics() == nil {
+		if wanted[config.DeadLetterAuthorKey] = author; !maps.Equal(wanted, local) {
+			delete(wanted, config.DeadLetterAuthorKey)
+		}
+	}
+	return wanted
 }
 
 // checkDeadLetterTopic reports a problem if a share group would lose its dead-letter topic in a promotion.

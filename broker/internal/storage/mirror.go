@@ -33,6 +33,26 @@ func (l *Log) MayBeCompactedFrom(offset kafka.Offset) bool {
 	return isCleanable || offset < kafka.Offset(l.cleaned.Load())
 }
 
+// StableOffsetAt returns the last stable offset that the log had when it ended at a batch boundary. It returns the log
+// start offset if the log has offloaded records, because a transaction may have begun in them.
+func (l *Log) StableOffsetAt(end kafka.Offset) (kafka.Offset, error) {
+	if start := l.LogStartOffset(); start < l.LocalLogStartOffset() {
+		return start, nil
+	}
+	snapshot, err := l.ProducersAt(end, ProducerSnapshot{})
+	if err != nil {
+		return 0, err
+	}
+	state, err := producerstate.FromSnapshot(l.tp, l.dir.env.producerConfig, snapshot.Data, l.dir.env.nowMs())
+	if err != nil {
+		return 0, err
+	}
+	for _, p := range state.OpenTransactions() {
+		end = min(end, p.CurrentTxnFirstOffset)
+	}
+	return end, nil
+}
+
 // AbortTransactions appends an abort marker with the given Unix time for each open transaction that began below an
 // offset. No other goroutine may append meanwhile.
 func (l *Log) AbortTransactions(below kafka.Offset, epoch kafka.LeaderEpoch, atMs int64) error {

@@ -50,7 +50,7 @@ func (m *Manager) followClaim(delta *metadata.Delta, image *metadata.Image) {
 }
 
 // confirmClaim reports the store to the controller, unless the claim already reflects it. id is empty if the store has
-// no owner object of this cluster. Otherwise confirmClaim returns an error unless the store is the claimed one.
+// no owner object of this cluster. If id is set and differs from the claimed store, it returns an error.
 func (m *Manager) confirmClaim(ctx context.Context, self owner, id string) error {
 	view := metadata.StoreView{Owner: self.String(), ID: id, URL: m.opts.Store.String()}
 	if _, isNew := m.opts.Image().StoreClaim().With(m.opts.NodeID, view); isNew {

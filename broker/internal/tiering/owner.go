@@ -243,7 +243,7 @@ func (m *Manager) refreshOwner(ctx context.Context, o *ownership, shouldClaim cl
 	}
 	self := owner{ClusterID: m.opts.ClusterID, MetadataTopicID: topic.ID.String()}
 	if m.settings().ReadOnly {
-		// The owner does not matter, but Health must show whether the store responds.
+		// A read-only cluster does not need to own the store, but Health must show whether the store responds.
 		if _, err := objstore.ReadAll(ctx, m.opts.Store, ownerKey(1), maxMarkerSize); !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}

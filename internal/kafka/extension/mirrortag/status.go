@@ -259,15 +259,18 @@ type PartitionDifference struct {
 	// Aborted lists the transactions that began before Common, and that the source aborted when it failed over. The
 	// local log may have committed them after Common, so their records are lost as well.
 	Aborted []Transaction `json:"aborted,omitempty"`
-	// Undecided is the number of offsets before Common that are not stable in the source. The source may still abort
-	// their transactions, so Aborted cannot list them.
+	// Undecided is the number of offsets before Common with transactions that Aborted may lack. The source may still
+	// abort them, or its compaction may have removed their markers.
 	Undecided int64 `json:"undecided,omitempty"`
+	// Revived is the number of offsets before Common with transactions that only the local log has aborted. Their
+	// records can become visible, so the local groups must read them again.
+	Revived int64 `json:"revived,omitempty"`
 }
 
 // OffsetLimit returns the highest offset that a group may keep. A group with a higher one would skip records.
 func (p *PartitionDifference) OffsetLimit() int64 {
 	if p.Common > p.Start {
-		return p.Common
+		return p.Common - p.Revived
 	}
 	return min(p.Start, p.SourceStart)
 }
