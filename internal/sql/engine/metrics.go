@@ -104,7 +104,7 @@ func (m *metrics) Collect(out chan<- prometheus.Metric) {
 		current := e.stateOf(q, s)
 		send(m.state, prometheus.GaugeValue, 1, q.ID, string(current))
 		// Only running tasks know their lag. A value of 0 would suggest that the query has caught up.
-		if current == api.Running {
+		if current == api.Running && !s.IsLagPartial {
 			send(m.lag, prometheus.GaugeValue, s.Lag, q.ID)
 		}
 		send(m.restarts, prometheus.CounterValue, int64(s.Restarts), q.ID)

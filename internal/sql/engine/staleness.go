@@ -37,8 +37,10 @@ func (q *pullQuery) whyStale(source *definitions.Source) string {
 	topics := []string{source.Topic}
 	for i := 0; i < len(topics); i++ {
 		writers := q.writersOf(topics[i])
-		if i == 0 && len(writers) == 0 && source.QueryID == "" && len(source.Inputs) > 0 {
-			return "its query has been terminated"
+		if len(writers) == 0 {
+			if reason := q.whyAbandoned(topics[i], source); reason != "" {
+				return reason
+			}
 		}
 		for _, writer := range writers {
 			if reason := q.whyNotRunning(writer); reason != "" {
@@ -52,6 +54,27 @@ func (q *pullQuery) whyStale(source *definitions.Source) string {
 		}
 	}
 	return ""
+}
+
+// whyAbandoned returns "" unless a terminated query has written a topic, which is that of reader or feeds it.
+func (q *pullQuery) whyAbandoned(topic string, reader *definitions.Source) string {
+	isAbandoned := func(s *definitions.Source) bool { return s.Topic == topic && s.QueryID == "" && len(s.Inputs) > 0 }
+	if isAbandoned(reader) {
+		return "its query has been terminated"
+	}
+	var names []string
+	for name, s := range q.state.Sources {
+		if isAbandoned(s) {
+			names = append(names, name)
+		}
+	}
+	switch {
+	case len(names) == 0:
+		return ""
+	case !q.mayDescribe(q.ctx, topic):
+		return "an earlier query has been terminated"
+	}
+	return "the query of " + slices.Min(names) + " has been terminated"
 }
 
 // writersOf returns the persistent queries whose results go to a topic, sorted by ID.

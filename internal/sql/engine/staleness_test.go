@@ -4,11 +4,14 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/sql/api"
+	"moldau.dev/moldau/moldautest"
 )
 
 func (s session) warningsOf(statement string) string {
@@ -43,6 +46,9 @@ func TestPullQueryWarnsIfAQueryThatFeedsItIsNotRunning(t *testing.T) {
 		f.check(a.as("bob").warningsOf(scan), "*because an earlier query or application has failed*")
 		a.exec("TERMINATE " + id)
 		f.check(a.warningsOf(scan), "*because its query has been terminated.")
+		f.check(a.warningsOf(downstream), "*because the query of TOTALS has been terminated.")
+		f.deny("bob DESCRIBE TOTALS")
+		f.check(a.as("bob").warningsOf(downstream), "*because an earlier query has been terminated.")
 	})
 }
 
@@ -59,5 +65,32 @@ func TestQueryIsNotKnownToRunWhileANodeDoesNotRespond(t *testing.T) {
 		f.await("true", func() string {
 			return strconv.FormatBool(strings.Contains(a.warningsOf(selectTotals), "has a node that does not respond"))
 		})
+	})
+}
+
+func TestLagOfARunningQueryIncludesWhatItCannotFetch(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		a := f.start("a")
+		id := a.exec(createOrders, "CREATE STREAM copies AS SELECT * FROM orders").QueryID
+		a.awaitState(api.Running)
+		metric := func() string {
+			_, rest, _ := strings.Cut(a.metrics(), `moldau_sql_query_lag{query="`+id+`"} `)
+			value, _, _ := strings.Cut(rest, "\n")
+			return value
+		}
+		producer := f.Client(kgo.TransactionalID("shop"), kgo.TransactionTimeout(10*time.Minute))
+		must.OK(t, producer.BeginTransaction())
+		must.OK(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Key: []byte("1")}).FirstErr())
+		f.await("1", metric)
+		if lag := a.query(id).Lag; lag == nil || *lag != 1 {
+			t.Errorf("got the lag %v, want 1", lag)
+		}
+		must.OK(t, producer.EndTransaction(t.Context(), kgo.TryAbort))
+		f.await("0", metric)
+
+		fault := f.Inject(moldautest.Fault{Error: "NOT_LEADER_OR_FOLLOWER"}, "Fetch")
+		f.await("", metric)
+		fault.Remove()
+		f.await("0", metric)
 	})
 }

@@ -44,8 +44,8 @@ func (c *call) describeQueries(queries []*definitions.Query) (described []api.Qu
 		d.Skipped, d.LastSkipped = describeSkipped(status.Skipped), status.LastSkipped
 		d.EarlierSkips = api.EarlierSkips(q.EarlierSkips)
 		d.WaitingFor = c.nameObstacle(status.WaitingFor)
-		// Only running tasks report their lag.
-		if d.State == api.Running && !d.IsPartial {
+		// Only running tasks that reach the leaders of their inputs know their lag.
+		if d.State == api.Running && !d.IsPartial && !status.IsLagPartial {
 			d.Lag = &status.Lag
 		} else if lag, err := c.engine.cluster.inputLag(lagCtx, &q.Current); err == nil {
 			d.Lag = new(max(status.Lag, lag))

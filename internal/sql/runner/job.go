@@ -123,6 +123,7 @@ func (j *job) status() Status {
 	if j.instance != nil {
 		current := j.instance.Status()
 		status.Tasks, status.Lag, status.WaitingFor = current.Tasks, current.Lag, current.WaitingFor
+		status.IsLagPartial = current.IsLagPartial
 		if current.Ready {
 			status.State = Running
 		}

@@ -36,6 +36,8 @@ type Status struct {
 	Tasks int `json:"tasks"`
 	// Lag is the number of input and changelog offsets that the active tasks have yet to read.
 	Lag int64 `json:"lag"`
+	// IsLagPartial is true if Lag may be too low, because the leader of an input does not respond.
+	IsLagPartial bool `json:"isLagPartial,omitempty"`
 	// WaitingFor is what holds the windows or joins of the job back. It may be zero.
 	WaitingFor task.Obstacle `json:"waitingFor,omitzero"`
 	// Counts begins at Start.
@@ -183,6 +185,7 @@ func (s *Status) add(node string, other Status) {
 	s.Restarts += other.Restarts
 	s.Tasks += other.Tasks
 	s.Lag += other.Lag
+	s.IsLagPartial = s.IsLagPartial || other.IsLagPartial
 	s.Processed += other.Processed
 	s.Produced += other.Produced
 	s.Late += other.Late

@@ -56,6 +56,10 @@ type cursor struct {
 	// hasResult indicates that deliver has been called. The first fetch does not wait, because a task does not process
 	// any input until it has heard from all of its partitions.
 	hasResult bool
+	// unstable is the number of offsets that an open transaction withheld from the last fetch.
+	unstable int64
+	// isStale indicates that the last attempt to fetch has failed, so the end of the partition is unknown.
+	isStale bool
 	// fetching indicates that a request is in flight, and failed that the cursor waits for new metadata.
 	fetching, failed, closed bool
 }
@@ -115,8 +119,9 @@ type fetchResult struct {
 
 type partitionResult struct {
 	fetch.Chunk
-	// end is the last stable offset.
+	// end is the last stable offset, and unstable is its distance from the high watermark.
 	end         int64
+	unstable    int64
 	leaderEpoch int32
 	size        int64
 	err         error
@@ -229,7 +234,7 @@ func (f *fetcher) untilNextSend() time.Duration {
 }
 
 func (f *fetcher) retryLater(c *cursor) {
-	c.failed = true
+	c.failed, c.isStale = true, true
 	if soon := time.Now().Add(retryDelay); soon.Before(f.refreshAt) {
 		f.refreshAt = soon
 	}
@@ -291,7 +296,10 @@ func decodeResults(fetched []fetch.Result) (results []partitionResult, size int6
 	decoder := fetch.Decoder{MaxBatchSize: record.MaxStoredDecompressed}
 	for i, r := range fetched {
 		chunk, err := decoder.Decode(r, fetch.NoEnd)
-		results[i] = partitionResult{chunk, r.End, r.Cursor.LeaderEpoch, memoryOf(chunk.Records), err, nil}
+		results[i] = partitionResult{chunk, r.End, 0, r.Cursor.LeaderEpoch, memoryOf(chunk.Records), err, nil}
+		if r.Data != nil {
+			results[i].unstable = max(0, r.Data.HighWatermark-r.End)
+		}
 		results[i].passed = trailOf(r, chunk.Next)
 		size += results[i].size
 	}
@@ -343,6 +351,7 @@ func (f *fetcher) handle(result fetchResult) error {
 				freshness.Fetches(c.topic).Add(1)
 			}
 			c.next, c.hasResult = p.Next, true
+			c.unstable, c.isStale = p.unstable, false
 			if err := c.deliver(task.Fetched{Records: p.Records, Next: p.Next.Offset, End: p.end}); err != nil {
 				return err
 			}

@@ -17,8 +17,10 @@ type Status struct {
 	Ready bool
 	// Tasks is the number of active tasks.
 	Tasks int
-	// Lag is the number of input and changelog offsets that the active tasks are known to lack.
-	Lag int64
+	// Lag is the number of input and changelog offsets that the active tasks are known to lack. It includes those
+	// that wait for the end of a transaction. IsLagPartial is true if the leader of an input does not respond.
+	Lag          int64
+	IsLagPartial bool
 	// Problem is the reason why a thread is retrying, or why the coordinator assigns no tasks. It may be nil.
 	Problem error
 	// WaitingFor is what holds the windows or joins of a task back. It may be zero.
@@ -35,6 +37,7 @@ func (in *Instance) Status() Status {
 		total.Ready = total.Ready && status.Ready && group.Ready
 		total.Tasks += status.Tasks
 		total.Lag += status.Lag
+		total.IsLagPartial = total.IsLagPartial || status.IsLagPartial
 		total.WaitingFor = cmp.Or(total.WaitingFor, status.WaitingFor)
 		total.Problem = cmp.Or(total.Problem, group.Problem, status.Problem)
 	}
@@ -95,17 +98,23 @@ func (in *Instance) Phase() (Phase, error) {
 // has no work, because this one may be about to fail in the same way.
 func (s *session) publishStatus() {
 	status := Status{Ready: s.isAssigned}
+	var unstable int64
 	for _, owned := range s.tasks {
 		if owned.role == active {
 			status.Tasks++
 			status.Ready = status.Ready && owned.task != nil
 			status.Lag += owned.restoreLag() + owned.inputLag()
 			status.WaitingFor = cmp.Or(status.WaitingFor, owned.waitingFor)
+			for _, c := range owned.cursors {
+				unstable += c.unstable
+				status.IsLagPartial = status.IsLagPartial || c.isStale
+			}
 		}
 	}
 	if !s.hasCommitted && (!status.Ready || status.Lag > 0 || s.isBusy()) {
 		status.Problem = s.status.Load().Problem
 	}
+	status.Lag += unstable // These offsets are no work yet.
 	s.status.Store(&status)
 }
 
