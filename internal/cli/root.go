@@ -198,8 +198,8 @@ func addAllCommands(root *cobra.Command, env *cmdline.Env) {
 	markDestructive(root, env)
 }
 
-// markDestructive makes the destructive commands that ask for no confirmation show their cluster. They can remove
-// records or access, or cannot be undone.
+// markDestructive makes the destructive commands that do not always ask for confirmation show their cluster. They can
+// remove records or access, or cannot be undone.
 func markDestructive(root *cobra.Command, env *cmdline.Env) {
 	for _, path := range []string{
 		"acls deny", "cluster features downgrade", "cluster unregister", "configs set", "configs unset",

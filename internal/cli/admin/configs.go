@@ -186,7 +186,7 @@ func (t *commandGroup) newConfigsSet() *cobra.Command {
 		Long: `Set configurations of a resource atomically. KEY+=VALUE adds a value to a list, and
 KEY-=VALUE removes it.
 
-` + resourceHelp,
+` + retentionHelp + "\n\n" + resourceHelp,
 		Example: `  moldau configs set topic orders retention.ms=604800000 cleanup.policy+=compact
   moldau configs set broker default log.retention.ms=86400000 --dry-run
   moldau configs set broker-logger 1 root=DEBUG`,
@@ -194,11 +194,11 @@ KEY-=VALUE removes it.
 		ValidArgsFunction: t.completeResource("="),
 		RunE:              t.run(set.run),
 	}
-	cmd.Flags().BoolVar(&set.dryRun, "dry-run", false, "validate the request, and change nothing")
+	set.addFlags(t.env, cmd)
 	return cmd
 }
 
-type configsSet struct{ dryRun bool }
+type configsSet struct{ configsAlter }
 
 func (c *configsSet) run(ctx context.Context, s *session, args []string) error {
 	changes, err := admin.ParseConfigChanges(args[2:])
@@ -209,11 +209,7 @@ func (c *configsSet) run(ctx context.Context, s *session, args []string) error {
 	if err != nil {
 		return err
 	}
-	return s.writeAltered(s.admin.AlterConfigs(ctx, admin.AlterConfigsRequest{
-		Resource: r,
-		Changes:  changes,
-		DryRun:   c.dryRun,
-	}))
+	return c.alter(ctx, s, r, changes)
 }
 
 func (t *commandGroup) newConfigsUnset() *cobra.Command {
@@ -225,18 +221,18 @@ func (t *commandGroup) newConfigsUnset() *cobra.Command {
 		Long: `Unset configurations of a resource: the broker's value or Kafka's default then
 applies.
 
-` + resourceHelp,
+` + retentionHelp + "\n\n" + resourceHelp,
 		Example: `  moldau configs unset topic orders retention.ms
   moldau configs unset broker default log.retention.ms`,
 		Args:              cmdline.Args(3, cmdline.Many),
 		ValidArgsFunction: t.completeResource(""),
 		RunE:              t.run(unset.run),
 	}
-	cmd.Flags().BoolVar(&unset.dryRun, "dry-run", false, "validate the request, and change nothing")
+	unset.addFlags(t.env, cmd)
 	return cmd
 }
 
-type configsUnset struct{ dryRun bool }
+type configsUnset struct{ configsAlter }
 
 func (c *configsUnset) run(ctx context.Context, s *session, args []string) error {
 	r, err := admin.ParseConfigResource(args[0], args[1])
@@ -247,11 +243,35 @@ func (c *configsUnset) run(ctx context.Context, s *session, args []string) error
 	for _, key := range args[2:] {
 		changes = append(changes, admin.ConfigChange{Key: key, Op: kmsg.IncrementalAlterConfigOpDelete})
 	}
-	return s.writeAltered(s.admin.AlterConfigs(ctx, admin.AlterConfigsRequest{
-		Resource: r,
-		Changes:  changes,
-		DryRun:   c.dryRun,
-	}))
+	return c.alter(ctx, s, r, changes)
+}
+
+// configsAlter is the common part of 'configs set' and 'configs unset'.
+type configsAlter struct {
+	dryRun  bool
+	confirm *cmdline.Confirmation
+}
+
+func (c *configsAlter) addFlags(env *cmdline.Env, cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&c.dryRun, "dry-run", false, "validate the request, and change nothing")
+	c.confirm = cmdline.NewConfirmation(env, cmd)
+}
+
+func (c *configsAlter) alter(
+	ctx context.Context, s *session, r admin.ConfigResource, changes []admin.ConfigChange,
+) error {
+	req := admin.AlterConfigsRequest{Resource: r, Changes: changes, DryRun: true}
+	if r.Type == kmsg.ConfigResourceTypeTopic && admin.ChangesRetention(changes) {
+		planned, err := s.admin.AlterConfigs(ctx, req)
+		if isFatal(err) {
+			return err
+		}
+		if err := s.confirmExpiry(ctx, c.confirm, c.dryRun, planned, changes); err != nil {
+			return err
+		}
+	}
+	req.DryRun = c.dryRun
+	return s.writeAltered(s.admin.AlterConfigs(ctx, req))
 }
 
 func (t *commandGroup) completeTopicConfig(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {

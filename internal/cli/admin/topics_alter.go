@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -49,7 +50,9 @@ func (t *commandGroup) newTopicsAlter() *cobra.Command {
 		Long: `Set and unset configurations of topics.
 
 If a configuration is unset, the broker's value or the default applies. 'moldau
-configs describe topic NAME --all --doc' explains every configuration.`,
+configs describe topic NAME --all --doc' explains every configuration.
+
+` + retentionHelp,
 		Example: `  moldau topics alter orders -c retention.ms=604800000
   moldau topics alter -r 'orders-.*' -c segment.bytes=1073741824 --dry-run
   moldau topics alter orders --unset retention.ms
@@ -65,6 +68,7 @@ configs describe topic NAME --all --doc' explains every configuration.`,
 	flags.StringArrayVar(&alter.subtracted, "subtract", nil, "remove from a list, as `key=value` (repeatable)")
 	flags.BoolVar(&alter.dryRun, "dry-run", false, "validate the request, and change nothing")
 	alter.addFlags(cmd, "topics")
+	alter.confirm = cmdline.NewConfirmation(t.env, cmd)
 	for _, flag := range []string{"config", "append", "subtract"} {
 		t.env.CompleteFlag(cmd, flag, t.completeTopicConfig)
 	}
@@ -78,6 +82,7 @@ configs describe topic NAME --all --doc' explains every configuration.`,
 type topicsAlter struct {
 	selection
 	alterFlags
+	confirm *cmdline.Confirmation
 }
 
 func (a *topicsAlter) run(ctx context.Context, s *session, args []string) error {
@@ -88,9 +93,44 @@ func (a *topicsAlter) run(ctx context.Context, s *session, args []string) error 
 	if len(changes) == 0 {
 		return cmdline.Usagef("nothing to change: -c key=value sets a configuration, --unset key unsets it")
 	}
-	return s.writeAltered(s.admin.AlterTopicConfigs(ctx, admin.AlterTopicConfigsRequest{
-		Selection: a.of(args), Changes: changes, DryRun: a.dryRun,
-	}))
+	req := admin.AlterTopicConfigsRequest{Selection: a.of(args), Changes: changes, DryRun: true}
+	if admin.ChangesRetention(changes) {
+		planned, err := s.admin.AlterTopicConfigs(ctx, req)
+		if isFatal(err) {
+			return err
+		}
+		if err := s.confirmExpiry(ctx, a.confirm, a.dryRun, planned, changes); err != nil {
+			return err
+		}
+	}
+	req.DryRun = a.dryRun
+	return s.writeAltered(s.admin.AlterTopicConfigs(ctx, req))
+}
+
+const retentionHelp = `If a change of a topic's retention.ms, retention.bytes or cleanup.policy lets existing
+records expire, the command says so. At a terminal it then asks for confirmation.
+Elsewhere it needs -y.`
+
+// confirmExpiry names the records that the changes would expire, and asks for confirmation if there are any. planned
+// is the outcome of a dry run for topics.
+func (s *session) confirmExpiry(
+	ctx context.Context, confirm *cmdline.Confirmation, dryRun bool,
+	planned []admin.AlteredConfigs, changes []admin.ConfigChange,
+) error {
+	var topics []string
+	for _, p := range planned {
+		if p.Status == admin.StatusFailed {
+			continue
+		}
+		if reasons := s.admin.ExpiringRecords(ctx, p.Name, changes); len(reasons) > 0 {
+			s.env.Notef("Topic %s: %s", p.Name, strings.Join(reasons, "; "))
+			topics = append(topics, p.Name)
+		}
+	}
+	if dryRun || len(topics) == 0 {
+		return nil
+	}
+	return confirm.Ask(ctx, "Let records of %s expire?", abbreviateList(topics))
 }
 
 // writeAltered prints the outcome of changing configurations, and returns the error of the operation.

@@ -78,6 +78,8 @@ func (c *Confirmation) Ask(ctx context.Context, format string, args ...any) erro
 
 func (c *Confirmation) announce(ctx context.Context) error {
 	switch {
+	case c.cmd.Annotations[announced] != "":
+		return nil
 	case c.service != nil:
 		return c.service.Announce(ctx)
 	case c.env.conn != nil:

@@ -154,10 +154,14 @@ func (c *Connection) printTarget(address, id string) {
 // destructive is the annotation of commands that show their cluster before they change it.
 const destructive = "moldau_destructive"
 
+// announced is the annotation of commands that show their cluster at the start, so that a Confirmation need not.
+const announced = "moldau_announced"
+
 // MarkDestructive makes a command show its cluster before it runs, except with --dry-run. Use it for a destructive
-// command that does not ask for confirmation. cmd.RunE must be set.
+// command that does not always ask for confirmation. cmd.RunE must be set.
 func MarkDestructive(env *Env, cmd *cobra.Command) {
 	annotateDestructive(cmd)
+	cmd.Annotations[announced] = "true"
 	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if cmd.Flag("dry-run") == nil || len(Given(cmd, "dry-run")) == 0 {

@@ -156,7 +156,7 @@ func (r *recovery) expireOldRecords() {
 	topic := pick(r.platform, consumedTopics...)
 	r.logf("%s gets a short retention", topic)
 	setRetention := func(ms int64) {
-		r.active.command("topics alter %s -c retention.ms=%d", topic, ms)
+		r.active.command("topics alter %s -c retention.ms=%d -y", topic, ms)
 		r.await("the copy of retention.ms", func(ctx context.Context) error {
 			configs, err := kadm.NewClient(r.standby.admin).DescribeTopicConfigs(ctx, topic)
 			if err == nil && !slices.ContainsFunc(configs[0].Configs, func(c kadm.Config) bool {

@@ -70,7 +70,7 @@ func (r *recovery) failBack(old *applications) {
 func (r *recovery) expireInOldSource() {
 	topic := pick(r.platform, consumedTopics...)
 	r.logf("%s has a short retention in %s", topic, r.standby.name)
-	r.standby.command("topics alter %s -c retention.ms=10000", topic)
+	r.standby.command("topics alter %s -c retention.ms=10000 -y", topic)
 	r.hold(2*time.Second, 3*time.Second)
 	r.ledger.locked(func() {
 		for _, e := range r.ledger.entries {
