@@ -115,7 +115,7 @@ func TestDeadLettersNeedThePermissionsOfTheirAuthor(t *testing.T) {
 	must.Eventually(t, "the letter is written", func() bool { return stats.DeadLetters.Load() == 1 })
 }
 
-func TestForeignDelayTopicIsOnlyAPartialFailure(t *testing.T) {
+func TestForeignDelayTopicDoesNotFailACancellation(t *testing.T) {
 	n, ctx := startSecuredNode(t), t.Context()
 	n.create("payroll", nil)
 	must.Get(n.root.EnableDelays(ctx, "payroll"))(t)
@@ -133,8 +133,11 @@ func TestForeignDelayTopicIsOnlyAPartialFailure(t *testing.T) {
 	}}
 	must.OK(t, n.client(loginAs("alice")).ProduceSync(ctx, job).FirstErr())
 	canceled, err := n.alice.CancelDelayed(ctx, "payroll", job.Key)
-	if len(canceled) != 1 || !errors.Is(err, admin.ErrPartial) || !strings.Contains(err.Error(), "app.x") {
+	if len(canceled) != 1 || err != nil {
 		t.Errorf("canceled %v with the error %v", canceled, err)
+	}
+	if _, err := n.alice.ListDelayed(ctx, admin.ListDelayedRequest{Topic: "app.x"}); err == nil {
+		t.Error("a topic that the request names was skipped")
 	}
 }
 

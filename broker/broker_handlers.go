@@ -130,6 +130,7 @@ func (b *brokerServer) groupHandlers(leaders *peer.Client) *groups.Handlers {
 			return b.creator.Create(ctx, channel.Caller{}, topic)
 		},
 		CreateTopicsAsync: b.creator.EnqueueWithSettings,
+		ShareIsolation:    b.shares.Isolation,
 		NodeID:            b.shared.nodeID(),
 		Replicas:          b.replicas,
 		Brokers:           leaders,

@@ -13,6 +13,7 @@ import (
 	"moldau.dev/moldau/broker/internal/delay"
 	"moldau.dev/moldau/broker/internal/delay/steadyclock"
 	"moldau.dev/moldau/broker/internal/metrics"
+	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/extension/delaytag"
 	"moldau.dev/moldau/internal/streams/localstore"
 )
@@ -51,8 +52,7 @@ func (b *brokerServer) delayCalls() []cluster.StoreCall {
 		mayDescribe := func(topic string) bool { return rc.Allows(kmsg.ACLOperationDescribe, request.Topic(topic)) }
 		rc.Wait(func() { all = b.delays.Status(mayDescribe) })
 		for i := range all {
-			// A reader of the records needs the target, because the console applies its masks to them.
-			if p := &all[i]; !mayDescribe(p.Target) && !rc.Allows(kmsg.ACLOperationRead, request.Topic(p.Topic)) {
+			if p := &all[i]; !maySeeTarget(rc, p.Topic, p.Target) {
 				p.Problem, p.Target = strings.ReplaceAll(p.Problem, p.Target, delaytag.Hidden), delaytag.Hidden
 			}
 		}
@@ -75,8 +75,33 @@ func (b *brokerServer) delayCalls() []cluster.StoreCall {
 	}
 	return []cluster.StoreCall{
 		cluster.HandleStoreCall(delaytag.Status, status),
+		cluster.HandleStoreCall(delaytag.Topics, b.listDelayTopics),
 		cluster.HandleStoreCall(delaytag.List, list),
 		cluster.HandleStoreCall(delay.Deliver, deliver),
 		cluster.HandleStoreCall(delay.ReadClock, readClock),
 	}
+}
+
+func (b *brokerServer) listDelayTopics(_ context.Context, rc *request.Context, _ struct{}) ([]delaytag.Topic, error) {
+	image, all := b.replicas.Image(), []delaytag.Topic{}
+	for t := range image.Topics() {
+		switch target := strings.TrimSpace(image.TopicConfig(t.Name)[config.DelayTargetKey]); {
+		case target == "":
+		case rc.Allows(kmsg.ACLOperationDescribe, request.Topic(t.Name)):
+			if !maySeeTarget(rc, t.Name, target) {
+				target = delaytag.Hidden
+			}
+			all = append(all, delaytag.Topic{Name: t.Name, Target: target})
+		case rc.Allows(kmsg.ACLOperationDescribe, request.Topic(target)):
+			all = append(all, delaytag.Topic{Name: delaytag.Hidden, Target: target})
+		}
+	}
+	return all, nil
+}
+
+// maySeeTarget reports whether the caller may learn the target of a delay topic. A reader of the records needs the
+// target, because the console applies its masks to them.
+func maySeeTarget(rc *request.Context, topic, target string) bool {
+	return rc.Allows(kmsg.ACLOperationDescribe, request.Topic(target)) ||
+		rc.Allows(kmsg.ACLOperationRead, request.Topic(topic))
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/verdict"
@@ -60,7 +61,8 @@ func TestStatusAndMetricsDescribeTheTier(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if seen := r.Observe(0); seen.UnreadAge == 0 || seen.Retention.SizeBytes != events.LocalBytes+events.RemoteBytes {
+	seen := r.Observe(0, replica.ReadCommitted)
+	if seen.UnreadAge == 0 || seen.Retention.SizeBytes != events.LocalBytes+events.RemoteBytes {
 		t.Errorf("the lag diagnosis ignores the offloaded records: %+v", seen)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/sorts"
+	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
 // Group types, as reported by ListGroups but in lower case.
@@ -39,6 +40,8 @@ type Group struct {
 	Members         []Member `json:"members"`
 	// IsHidden is true if the members are unknown, because the user may not describe the group or one of its topics.
 	IsHidden bool `json:"-"`
+	// Scope is Progress.Scope, if package admin has read the group's offsets.
+	Scope observed.Scope `json:"-"`
 	// Topology is nil unless the group is a streams group.
 	Topology *kmsg.StreamsGroupDescribeResponseGroupTopology `json:"-"`
 	// Description lists the processors of the topology. It is nil unless the coordinator has stored it (KIP-1331).

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -12,6 +13,7 @@ import (
 
 	"moldau.dev/moldau/internal/kafka/backlog"
 	"moldau.dev/moldau/internal/kafka/extension"
+	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
 // Progress holds the position of a group in each of its partitions.
@@ -25,8 +27,10 @@ type Progress struct {
 
 	// Copies holds the partitions whose offsets a mirror has copied from another cluster. Only Moldau reports them.
 	Copies kadm.TopicsSet
+	// Scope describes what Offsets covers. Only Moldau reports it.
+	Scope observed.Scope
 
-	shared kadm.ShareOffsets
+	shareLags map[string]map[int32]int64
 }
 
 // FetchProgress returns the progress of groups of any type, keyed by group name.
@@ -40,30 +44,56 @@ func FetchProgress(ctx context.Context, cl *kgo.Client, groups ...*Group) map[st
 		}
 	}
 	all := fetchCommits(ctx, cl, committing)
-	if len(sharing) == 0 {
+	maps.Copy(all, fetchShareOffsets(ctx, cl, sharing))
+	return all
+}
+
+// fetchShareOffsets is like fetchCommits, for share groups.
+func fetchShareOffsets(ctx context.Context, cl *kgo.Client, groups []string) map[string]Progress {
+	all, req := map[string]Progress{}, kmsg.NewPtrDescribeShareGroupOffsetsRequest()
+	if len(groups) == 0 {
 		return all
 	}
-	described, err := kadm.NewClient(cl).DescribeShareGroupOffsets(ctx, sharing...)
-	for _, name := range sharing {
-		result, ok := described[name]
-		if !ok {
-			result.Err = err
-		}
-		p := Progress{Offsets: kadm.OffsetResponses{}, Err: ignoreGroupNotFound(result.Err), shared: result.Offsets}
-		for _, partitions := range result.Offsets {
-			for _, o := range partitions {
-				if o.Err != nil {
-					o.StartOffset = -1
-				}
-				p.Offsets.Add(kadm.OffsetResponse{
-					Offset: kadm.Offset{Topic: o.Topic, Partition: o.Partition, At: o.StartOffset},
-					Err:    o.Err,
-				})
+	for _, name := range groups {
+		g := kmsg.NewDescribeShareGroupOffsetsRequestGroup()
+		g.GroupID = name
+		observed.Put(&g.UnknownTags, true)
+		req.Groups, all[name] = append(req.Groups, g), Progress{Err: kerr.CoordinatorNotAvailable}
+	}
+	for _, shard := range cl.RequestSharded(ctx, req) {
+		if shard.Err != nil {
+			for _, g := range shard.Req.(*kmsg.DescribeShareGroupOffsetsRequest).Groups {
+				all[g.GroupID] = Progress{Err: shard.Err}
 			}
+			continue
 		}
-		all[name] = p
+		for _, g := range shard.Resp.(*kmsg.DescribeShareGroupOffsetsResponse).Groups {
+			all[g.GroupID] = shareProgressOf(&g)
+		}
 	}
 	return all
+}
+
+func shareProgressOf(g *kmsg.DescribeShareGroupOffsetsResponseGroup) Progress {
+	progress := Progress{
+		Offsets: kadm.OffsetResponses{}, Err: ignoreGroupNotFound(kerr.ErrorForCode(g.ErrorCode)),
+		shareLags: map[string]map[int32]int64{},
+	}
+	progress.Scope, _ = observed.Get[observed.Scope](&g.UnknownTags)
+	for _, t := range g.Topics {
+		progress.shareLags[t.Topic] = map[int32]int64{}
+		for _, p := range t.Partitions {
+			if p.ErrorCode != 0 {
+				p.StartOffset = -1
+			}
+			progress.Offsets.Add(kadm.OffsetResponse{
+				Offset: kadm.Offset{Topic: t.Topic, Partition: p.Partition, At: p.StartOffset},
+				Err:    kerr.ErrorForCode(p.ErrorCode),
+			})
+			progress.shareLags[t.Topic][p.Partition] = p.Lag
+		}
+	}
+	return progress
 }
 
 // fetchCommits is like kadm.Client.FetchManyOffsets, which drops the tagged fields. A group that the response lacks has
@@ -76,6 +106,7 @@ func fetchCommits(ctx context.Context, cl *kgo.Client, groups []string) map[stri
 	for _, name := range groups {
 		g := kmsg.NewOffsetFetchRequestGroup()
 		g.Group = name
+		observed.Put(&g.UnknownTags, true)
 		req.Groups, all[name] = append(req.Groups, g), Progress{Err: kerr.CoordinatorNotAvailable}
 	}
 	for _, shard := range cl.RequestSharded(ctx, req) {
@@ -94,6 +125,7 @@ func fetchCommits(ctx context.Context, cl *kgo.Client, groups []string) map[stri
 
 func progressOf(g *kmsg.OffsetFetchResponseGroup) Progress {
 	progress := Progress{Offsets: kadm.OffsetResponses{}, Err: ignoreGroupNotFound(kerr.ErrorForCode(g.ErrorCode))}
+	progress.Scope, _ = observed.Get[observed.Scope](&g.UnknownTags)
 	for _, t := range g.Topics {
 		for _, p := range t.Partitions {
 			progress.Offsets.Add(kadm.OffsetResponse{Err: kerr.ErrorForCode(p.ErrorCode), Offset: kadm.Offset{
@@ -137,8 +169,8 @@ func (p Progress) Lag(topic string, partition int32, end int64) (lag int64, ok b
 	if !ok || o.At < 0 {
 		return 0, false
 	}
-	if result, ok := p.shared[topic][partition]; ok && result.Lag >= 0 {
-		return result.Lag, true
+	if lag, ok := p.shareLags[topic][partition]; ok && lag >= 0 {
+		return lag, true
 	}
 	return max(0, end-o.At), true
 }

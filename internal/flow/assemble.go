@@ -170,7 +170,9 @@ func (a *assembler) addTable(t admin.Table) {
 func (a *assembler) addDelay(d admin.DelayTopic) {
 	n := a.node(Delay, d.Topic)
 	n.Detail = human.Count(d.Waiting, "waiting record")
-	if d.Unindexed > 0 {
+	if d.IsPartial {
+		n.Detail = "an unknown number of waiting records"
+	} else if d.Unindexed > 0 {
 		n.Detail = "up to " + human.Count(d.Waiting+d.Unindexed, "waiting record")
 	}
 	n.IsFailed, n.Problems = len(d.Problems) > 0, d.Problems

@@ -103,7 +103,7 @@ type partitionEnd struct {
 	lowest        int64
 	known         bool
 	highWatermark kafka.Offset
-	timestamps    observed.Timestamps
+	timestamps    observed.Waiting
 	// logStart is read only if a group is below the high watermark.
 	logStart kafka.Offset
 	// denied is true if this broker's principal may not describe the topic on the partition leader.
@@ -141,7 +141,11 @@ func (x *Exporter) measureLags(ctx context.Context, s *Sources, lags []lag) {
 		l := &lags[i]
 		l.setEnd(ends[l.tp])
 		if l.isKnown && l.Lag() > 0 {
-			l.age, l.hasAge = ends[l.tp].timestamps.Age(l.Offset, now)
+			var scope observed.Scope
+			if l.share != nil && s.Shares != nil {
+				scope.ReadsAborted = s.Shares.Isolation(l.group) == replica.ReadUncommitted
+			}
+			l.age, l.hasAge = ends[l.tp].timestamps.For(scope, l.Offset).Age(l.Offset, now)
 		} else {
 			l.hasAge = l.isKnown
 		}
@@ -228,7 +232,7 @@ func (all partitionEnds) fetchRemote(ctx context.Context, brokers *peer.Client, 
 		t.denied = p.ErrorCode == kerr.TopicAuthorizationFailed.Code
 		if p.ErrorCode == 0 {
 			t.known, t.highWatermark = true, kafka.Offset(p.Offset)
-			t.timestamps, _ = observed.Get[observed.Timestamps](&p.UnknownTags)
+			t.timestamps = observed.GetWaiting(&p.UnknownTags)
 		}
 	}
 	lagging := partitionEnds{}

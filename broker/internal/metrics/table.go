@@ -1299,7 +1299,8 @@ var metrics = [numMetrics]metric{
 			"partition without a committed offset, all offsets count. Absent if the leader does not respond."),
 	groupLagSeconds: groupPartition("lag_seconds",
 		"Age of the oldest record that counts toward the lag, based on its timestamp. It is 0 if there is no lag, or "+
-			"if only transaction markers and aborted records wait."),
+			"if only transaction markers and aborted records wait. Aborted records count for a share group with "+
+			"read_uncommitted. Absent if the age is unknown."),
 	groupDeleted: groupPartition("deleted_offsets",
 		"Offsets between the committed offset and the start of the log, which the group will skip. Absent if there "+
 			"are none."),

@@ -34,8 +34,8 @@ func (f *Fetch) RecordThrottle(delay time.Duration) {
 }
 
 // Observe returns statistics about the consumers of this replica, and about the records that a consumer at the given
-// offset has not read yet, such as their age. It reads a few batch headers from the log.
-func (r *Replica) Observe(from kafka.Offset) observed.Partition {
+// offset has not read yet, such as their age. It reads up to maxSkippedBatches batch headers from the log.
+func (r *Replica) Observe(from kafka.Offset, isolation Isolation) observed.Partition {
 	log, now := r.Log(), r.manager.now()
 	start := log.LogStartOffset()
 	stable := log.LastStableOffset()
@@ -50,10 +50,10 @@ func (r *Replica) Observe(from kafka.Offset) observed.Partition {
 		}
 		return max(0, now.Sub(time.UnixMilli(ms)))
 	}
-	unread := firstVisibleOffset(log, min(max(from, start), end), stable)
+	unread, isKnown := firstVisibleOffset(log, min(max(from, start), end), isolation, maxSkippedBatches)
 	p := observed.Partition{
 		LogStartOffset: int64(start), LastStableOffset: int64(stable), HighWatermark: int64(end),
-		Unread: int64(unread), UnreadAge: age(unread), UnstableAge: age(stable),
+		Unread: int64(unread), UnreadAge: age(unread), UnstableAge: age(stable), IsUnreadUnknown: !isKnown,
 	}
 	if c := log.Config(); c.Cleanup.Delete {
 		retention := time.Duration(min(c.RetentionMs, math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
@@ -63,27 +63,50 @@ func (r *Replica) Observe(from kafka.Offset) observed.Partition {
 	return p
 }
 
-// maxSkippedBatches limits the number of transaction markers and aborted batches that firstVisibleOffset skips.
-const maxSkippedBatches = 32
+const (
+	// maxSkippedBatches limits the batches that one request skips in a partition. If it searches from many offsets,
+	// each search may still skip minSkippedBatches.
+	maxSkippedBatches, minSkippedBatches = 4096, 32
+	// searchSize is the size in bytes of the slices whose batch headers a search reads without using the index.
+	searchSize = 1 << 20
+)
 
-// firstVisibleOffset skips transaction markers and aborted batches from offset up to end, and returns the offset
-// reached. Many consumers never commit an offset past such batches, so the batches must not count as consumer lag.
-func firstVisibleOffset(log *storage.Log, offset, end kafka.Offset) kafka.Offset {
-	b := make(record.Batch, record.HeaderSize)
-	for n := 0; n < maxSkippedBatches && offset < end; n++ {
-		slice, err := log.Read(offset, len(b), end, true)
-		if err != nil || slice.Size < len(b) {
-			slice.Release()
-			break
-		}
-		_, err = slice.ReadAt(b, 0)
-		slice.Release()
-		if err != nil || b.Magic() != record.Magic || !b.IsControl() && !isAborted(log, b) {
-			break
-		}
-		offset = b.NextOffset()
+// firstVisibleOffset returns the offset of the first record that a consumer would receive from offset on. It skips
+// transaction markers, and with ReadCommitted also aborted batches. Many consumers never commit an offset past such
+// batches, so the batches must not count as consumer lag. ok is false if there are more than limit batches to skip.
+//
+// A batch that cannot be read, for example because it is in the object store, counts as visible.
+func firstVisibleOffset(
+	log *storage.Log, offset kafka.Offset, isolation Isolation, limit int,
+) (_ kafka.Offset, ok bool) {
+	end := log.HighWatermark()
+	if isolation == ReadCommitted {
+		end = log.LastStableOffset()
 	}
-	return offset
+	var slice storage.Slice
+	defer func() { slice.Release() }()
+	b, position := make(record.Batch, record.HeaderSize), 0
+	for n := 0; offset < end; n++ {
+		if position+len(b) > slice.Size {
+			slice.Release()
+			var err error
+			if slice, err = log.Read(offset, searchSize, end, true); err != nil || slice.Size < len(b) {
+				break
+			}
+			position = 0
+		}
+		if _, err := slice.ReadAt(b, int64(position)); err != nil || b.Magic() != record.Magic || b.Size() < len(b) {
+			break
+		}
+		if !b.IsControl() && (isolation != ReadCommitted || !isAborted(log, b)) {
+			break
+		}
+		if n == limit {
+			return offset, false
+		}
+		offset, position = b.NextOffset(), position+b.Size()
+	}
+	return offset, true
 }
 
 func isAborted(log *storage.Log, b record.Batch) bool {

@@ -42,6 +42,14 @@ func (s *Service) Observe(
 	return queues
 }
 
+// Isolation returns the isolation level with which a share group reads.
+func (s *Service) Isolation(group string) replica.Isolation {
+	if s.opts.GroupConfig(group).ShareIsolationLevel == "read_committed" {
+		return replica.ReadCommitted
+	}
+	return replica.ReadUncommitted
+}
+
 // observeTimeout limits the time for which Observe waits for the share coordinators.
 const observeTimeout = time.Second
 

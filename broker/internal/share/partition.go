@@ -138,17 +138,14 @@ func (p *partition) unlock() {
 
 func (p *partition) configuration() (sharepartition.Config, replica.Isolation) {
 	const minDLQShareVersion = 2 // Dead-letter queues (KIP-1191) require share.version 2.
-	g, isolation := p.opts.GroupConfig(p.key.Group), replica.ReadUncommitted
-	if g.ShareIsolationLevel == "read_committed" {
-		isolation = replica.ReadCommitted
-	}
+	g := p.opts.GroupConfig(p.key.Group)
 	return sharepartition.Config{
 		LockDuration: g.ShareRecordLockDuration, DeliveryCountLimit: int16(g.ShareDeliveryCountLimit),
 		MaxRecordLocks: g.SharePartitionMaxRecordLocks, RenewEnabled: g.ShareRenewAcknowledgeEnable,
 		HasDeadLetterQueue: g.DeadLetterQueueTopicName != "" &&
 			p.opts.Replicas.Image().Feature(metadata.FeatureShareVersion) >= minDLQShareVersion,
 		Queue: g.Queue,
-	}, isolation
+	}, p.Isolation(p.key.Group)
 }
 
 // wakeWaiterLocked wakes a waiting fetch if records are available.

@@ -63,7 +63,7 @@ func (t *commandGroup) newDelayedStatus() *cobra.Command {
 		Long: `Show the delay topics of the named topics, or all delay topics.
 
 OVERDUE is the time since the first waiting record was due. With -o json, the output also
-has the status of each partition.`,
+has the status of each partition. The exit code is 4 if a partition has no leader.`,
 		Example: "  moldau delayed status\n  moldau delayed status jobs -o json",
 		Args:    cmdline.Args(0, cmdline.Many),
 		RunE: t.run(func(ctx context.Context, s *session, args []string) error {
@@ -77,11 +77,13 @@ has the status of each partition.`,
 				if !d.NextDue.IsZero() {
 					next = human.Time(d.NextDue)
 				}
-				waiting, overdue := formatKnown(d.Waiting), flow.FormatAge(d.OverdueMs)
 				if d.IsPartial {
-					waiting, overdue = "", ""
+					table.Row(d.Topic, d.Target, "", "", "", "")
+					err = cmp.Or(err, cmdline.ErrIncomplete)
+					continue
 				}
-				table.Row(d.Topic, d.Target, waiting, formatKnown(d.Limit), next, overdue)
+				table.Row(d.Topic, d.Target, formatKnown(d.Waiting), formatKnown(d.Limit), next,
+					flow.FormatAge(d.OverdueMs))
 			}
 			defer s.noteDelayProblems(topics)
 			return cmp.Or(s.out.Write(topics, table.Write), err)

@@ -10,6 +10,7 @@ import (
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/client/lag"
 )
 
 func (t *commandGroup) newGroupsDescribe() *cobra.Command {
@@ -73,11 +74,15 @@ func (s *session) writeGroup(g admin.GroupDescription) error {
 	}
 	facts.Add("Coordinator", g.Coordinator)
 	if g.IsHidden {
-		facts.Add("Members", "unknown, because you may not describe all topics of the group")
+		facts.Add("Members", "unknown, because "+lag.HiddenTopicsReason)
 	} else {
 		facts.Add("Members", len(g.Members))
 	}
-	facts.Add("Lag", formatOptional(g.Lag))
+	if g.Scope.HasHiddenTopics {
+		facts.Add("Lag", "unknown, because "+lag.HiddenTopicsReason)
+	} else {
+		facts.Add("Lag", formatOptional(g.Lag))
+	}
 	if err := facts.Write(); err != nil || len(g.Partitions) == 0 {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -65,9 +66,9 @@ func (cl *Client) EnableDelays(ctx context.Context, topic string) (_ []ChangedTo
 	if err != nil {
 		return nil, withoutResult(err)
 	}
-	// The next command finds the delay topic only after a leader has reported it.
+	// The next command can count the records only after the leaders have reported the partitions.
 	return created, cl.retryTransient(ctx, func(ctx context.Context) error {
-		if _, err := cl.FindDelayTopic(ctx, name); err != nil {
+		if t, err := cl.FindDelayTopic(ctx, name); err != nil || t.IsPartial {
 			return errNoLeader()
 		}
 		return nil
@@ -115,70 +116,101 @@ type DelayTopic struct {
 // returns all that the user may describe. Brokers that do not respond are partial failures.
 func (cl *Client) ListDelayTopics(ctx context.Context, names ...string) (_ []DelayTopic, err error) {
 	defer convertError(&err)
-	partitions, failed, err := cl.readDelayPartitions(ctx)
-	if err != nil {
-		return nil, err
-	}
-	topics, found := []DelayTopic{}, []string{}
-	for _, p := range partitions {
-		if len(names) > 0 && !slices.Contains(names, p.Topic) && !slices.Contains(names, p.Target) {
-			continue
-		}
-		if len(found) == 0 || found[len(found)-1] != p.Topic {
-			found = append(found, p.Topic)
-			topics = append(topics, DelayTopic{Topic: p.Topic, Target: p.Target, Problems: []string{}})
-		}
-		topics[len(topics)-1].add(p)
-	}
-	for _, name := range names {
-		if !slices.ContainsFunc(topics, func(t DelayTopic) bool { return t.Topic == name || t.Target == name }) {
-			return nil, cmp.Or(firstError(nil, failed), withHint(notFoundf("found no delay topic for %q", name),
-				"'moldau delayed enable %s' creates one; if it exists, it needs a leader and you need Describe on it",
-				strings.TrimSuffix(name, delaySuffix)))
-		}
-	}
-	if len(found) == 0 {
-		return topics, failed.partialError()
-	}
-	details, err := cl.kadm.ListTopicsWithInternal(ctx, found...)
-	failed.add(err, "describe the delay topics")
-	for i, t := range topics {
-		if all := len(details[t.Topic].Partitions); all > len(t.Partitions) {
-			topics[i].IsPartial = true
-			topics[i].Problems = append(topics[i].Problems,
-				fmt.Sprintf("only %d of %d partitions have a leader that responds", len(t.Partitions), all))
-		}
-	}
-	return topics, failed.partialError()
+	topics, _, err := cl.listDelayTopics(ctx, names...)
+	return topics, err
 }
 
-// readDelayPartitions returns the sorted partitions of all delay topics.
-func (cl *Client) readDelayPartitions(ctx context.Context) ([]delaytag.PartitionStatus, failures, error) {
-	brokers, err := cl.kadm.ListBrokers(ctx)
+// listDelayTopics is like ListDelayTopics. It also returns the targets of the delay topics that are hidden from the
+// user.
+func (cl *Client) listDelayTopics(
+	ctx context.Context, names ...string,
+) (_ []DelayTopic, hiddenTargets map[string]bool, _ error) {
+	listed, partitions, failed, err := cl.readDelayTopics(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
+	byName, hiddenTargets := map[string]*DelayTopic{}, map[string]bool{}
+	for _, t := range listed {
+		if t.Name == delaytag.Hidden {
+			hiddenTargets[t.Target] = true
+		} else if len(names) == 0 || slices.Contains(names, t.Name) || slices.Contains(names, t.Target) {
+			byName[t.Name] = &DelayTopic{
+				Topic: t.Name, Target: t.Target, Problems: []string{}, Partitions: []delaytag.PartitionStatus{},
+			}
+		}
+	}
+	for _, p := range partitions {
+		if t := byName[p.Topic]; t != nil {
+			t.add(p)
+		}
+	}
+	topics, found := []DelayTopic{}, sorts.SortedKeys(byName)
+	var details kadm.TopicDetails
+	if len(found) > 0 {
+		details, err = cl.kadm.ListTopicsWithInternal(ctx, found...)
+		failed.add(err, "describe the delay topics")
+	}
+	for _, name := range found {
+		t, d := byName[name], details[name]
+		if len(t.Partitions) == 0 && errors.Is(d.Err, kerr.UnknownTopicOrPartition) {
+			continue // A broker has not yet learned of the deletion.
+		}
+		if all := max(1, len(d.Partitions)); all > len(t.Partitions) {
+			t.IsPartial = true
+			t.Problems = append(t.Problems,
+				fmt.Sprintf("only %d of %d partitions have a leader that responds", len(t.Partitions), all))
+		}
+		topics = append(topics, *t)
+	}
+	for _, name := range names {
+		if !slices.ContainsFunc(topics, func(t DelayTopic) bool { return t.Topic == name || t.Target == name }) {
+			return nil, nil, cmp.Or(firstError(nil, failed), withHint(notFoundf("found no delay topic for %q", name),
+				"'moldau delayed enable %s' creates one; if it exists, you need Describe on it",
+				strings.TrimSuffix(name, delaySuffix)))
+		}
+	}
+	return topics, hiddenTargets, failed.partialError()
+}
+
+// readDelayTopics asks all brokers for the delay topics, which it returns with duplicates, and for the partitions that
+// they lead, which it returns sorted.
+func (cl *Client) readDelayTopics(
+	ctx context.Context,
+) (topics []delaytag.Topic, partitions []delaytag.PartitionStatus, failed failures, _ error) {
+	brokers, err := cl.kadm.ListBrokers(ctx)
+	if err != nil {
+		return nil, nil, nil, err
+	}
 	ctx, cancel := context.WithTimeout(ctx, observeTimeout)
 	defer cancel()
-	results, errs := make([][]delaytag.PartitionStatus, len(brokers)), make([]error, len(brokers))
+	listed, led := make([][]delaytag.Topic, len(brokers)), make([][]delaytag.PartitionStatus, len(brokers))
+	errs := make([]error, len(brokers))
 	var wg sync.WaitGroup
 	for i, b := range brokers {
-		wg.Go(func() { results[i], errs[i] = callBroker(ctx, cl, b.NodeID, delaytag.Status, struct{}{}) })
+		wg.Go(func() {
+			led[i], errs[i] = callBroker(ctx, cl, b.NodeID, delaytag.Status, struct{}{})
+			if errs[i] == nil {
+				listed[i], errs[i] = callBroker(ctx, cl, b.NodeID, delaytag.Topics, struct{}{})
+			}
+		})
 	}
 	wg.Wait()
-	var failed failures
 	for i, err := range errs {
-		if !errors.Is(err, storetag.ErrUnsupported) { // Such a broker has no delay topics.
+		if !errors.Is(err, storetag.ErrUnsupported) { // Such a broker has no delay topics, or reports only its own.
 			failed.add(err, "delay topics of broker %d", brokers[i].NodeID)
 		}
+	}
+	topics, partitions = slices.Concat(listed...), slices.Concat(led...)
+	for _, p := range partitions {
+		topics = append(topics, delaytag.Topic{Name: p.Topic, Target: p.Target})
 	}
 	compare := func(a, b delaytag.PartitionStatus) int {
 		return comparePartitions(a.Topic, b.Topic, a.Partition, b.Partition)
 	}
-	all := slices.Concat(results...)
-	sorts.SortFunc(all, compare)
+	sorts.SortFunc(partitions, compare)
 	// Two brokers can report a partition during a change of its leader.
-	return slices.CompactFunc(all, func(a, b delaytag.PartitionStatus) bool { return compare(a, b) == 0 }), failed, nil
+	partitions = slices.CompactFunc(partitions, func(a, b delaytag.PartitionStatus) bool { return compare(a, b) == 0 })
+	return topics, partitions, failed, nil
 }
 
 func (t *DelayTopic) add(p delaytag.PartitionStatus) {
@@ -209,8 +241,9 @@ func (cl *Client) FindDelayTopic(ctx context.Context, topic string) (_ DelayTopi
 	if err != nil {
 		return DelayTopic{}, withoutResult(err)
 	}
-	return DelayTopic{}, invalidf("found no topic %s: name a delay topic whose owner you trust, such as %s",
-		topic+delaySuffix, topics[0].Topic)
+	return DelayTopic{}, withHint(invalidf("found no delay topic %s", topic+delaySuffix),
+		"'moldau delayed enable %s' creates it; to use your own delay topic with another name, produce to it directly",
+		topic)
 }
 
 // ListDelayedRequest selects waiting records.
@@ -237,8 +270,8 @@ type DelayedRecord struct {
 // ListDelayed returns the waiting records that are due first, in that order. It needs Read on the delay topic. It looks
 // for a key in all partitions, because the partitioners of clients differ.
 //
-// Any user can create a delay topic for a target. If the target has several, each one that cannot be read is therefore
-// only a partial failure.
+// Any producer of a target can create a delay topic for it. If the target has several, one that the user may not read
+// therefore causes only a warning, unless it has the conventional name. Other errors are partial failures.
 func (cl *Client) ListDelayed(ctx context.Context, req ListDelayedRequest) (_ []DelayedRecord, err error) {
 	defer convertError(&err)
 	topics, err := cl.ListDelayTopics(ctx, req.Topic)
@@ -246,13 +279,22 @@ func (cl *Client) ListDelayed(ctx context.Context, req ListDelayedRequest) (_ []
 		return nil, withoutResult(err)
 	}
 	records := []DelayedRecord{}
-	var failed failures
+	var failed, denied failures
+	var skipped []string
 	for _, t := range topics {
 		records, err = cl.addDelayed(ctx, records, &t, req)
-		failed.add(err, "list the records in %s", t.Topic)
+		if t.Topic != req.Topic && t.Topic != req.Topic+delaySuffix && errors.Is(kindOf(err), ErrUnauthorized) {
+			denied.add(err, "list the records in %s", t.Topic)
+			skipped = append(skipped, t.Topic)
+		} else {
+			failed.add(err, "list the records in %s", t.Topic)
+		}
 	}
-	if len(failed) == len(topics) {
-		return nil, firstError(nil, failed)
+	if all := slices.Concat(failed, denied); len(all) == len(topics) {
+		return nil, firstError(nil, all)
+	}
+	for _, name := range skipped {
+		cl.warnf("skipped the delay topic %s, which also delivers to %s, because you may not read it", name, req.Topic)
 	}
 	return records, failed.partialError()
 }
@@ -314,7 +356,8 @@ func (cl *Client) readDelayedPage(
 
 // CancelDelayed cancels the waiting records with a key, and returns them. The error is ErrNotFound if there is none. A
 // record that became due before its cancellation was written is a partial failure, and so is a delay topic that cannot
-// be read or written. The user needs Read and Write on the delay topic, and Write on its target.
+// be written. ListDelayed tells which delay topics are searched. The user needs Read and Write on the delay topic, and
+// Write on its target.
 func (cl *Client) CancelDelayed(ctx context.Context, topic string, key []byte) (_ []DelayedRecord, err error) {
 	defer convertError(&err)
 	key = nonNil(key)

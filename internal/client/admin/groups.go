@@ -100,7 +100,7 @@ func (cl *Client) readListedMembers(ctx context.Context, groups []*client.Group)
 	return visible(), err
 }
 
-// fetchProgress returns the offsets of the groups, keyed by group name.
+// fetchProgress returns the offsets of the groups, keyed by group name. It also sets their Scope.
 func (cl *Client) fetchProgress(
 	ctx context.Context, groups ...*client.Group,
 ) (all map[string]client.Progress, err error) {
@@ -111,6 +111,9 @@ func (cl *Client) fetchProgress(
 		}
 		return retryErr
 	})
+	for _, g := range groups {
+		g.Scope = all[g.Group].Scope
+	}
 	return all, err
 }
 
@@ -342,7 +345,7 @@ func (r *GroupPartition) addLagTo(total *backlog.Total) {
 
 // totalLag returns the lag of a group, or nil if it is unknown.
 func totalLag(g *client.Group, rows []GroupPartition) *int64 {
-	if g.IsHidden {
+	if g.IsHidden || g.Scope.HasHiddenTopics {
 		return nil
 	}
 	var total backlog.Total

@@ -63,6 +63,7 @@ func (cl *Client) observe(ctx context.Context, g *client.Group) (*observation, e
 			return nil, err
 		}
 		o.starts = all[g.Group]
+		o.HasHiddenTopics = o.HasHiddenTopics || g.Scope.HasHiddenTopics
 		seen.Topics = append(seen.Topics, sorts.SortedKeys(o.starts.Offsets)...)
 	}
 	for topic := range seen.Commits {
@@ -233,6 +234,10 @@ func (o *observation) add(
 			if err != nil {
 				p.Problem = fmt.Sprintf("its start offset cannot be read: %v", client.ExplainError(err, ""))
 			}
+		}
+		if seen.IsUnreadUnknown {
+			p.Problem = fmt.Sprintf("the search for its first waiting record has ended at offset %d, "+
+				"after too many aborted batches", seen.Unread)
 		}
 	}
 	p.Readers = readers

@@ -141,7 +141,7 @@ func (r *GroupPartition) unreadOffset() (offset int64, ok bool) {
 // readTimestamps returns the timestamps of the first unread records of the groups. It omits those that are unavailable.
 func (cl *Client) readTimestamps(
 	ctx context.Context, rows map[string][]GroupPartition,
-) map[kafka.TopicPartition]observed.Timestamps {
+) map[kafka.TopicPartition]observed.Waiting {
 	wanted := map[string]map[int32]observed.Offsets{}
 	for _, partitions := range rows {
 		for _, p := range partitions {
@@ -167,7 +167,7 @@ func (cl *Client) readTimestamps(
 		}
 		req.Topics = append(req.Topics, t)
 	}
-	found := map[kafka.TopicPartition]observed.Timestamps{}
+	found := map[kafka.TopicPartition]observed.Waiting{}
 	for _, shard := range cl.kgo.RequestSharded(ctx, req) {
 		if shard.Err != nil {
 			continue
@@ -175,7 +175,7 @@ func (cl *Client) readTimestamps(
 		for _, t := range shard.Resp.(*kmsg.ListOffsetsResponse).Topics {
 			for _, p := range t.Partitions {
 				tp := kafka.TopicPartition{Topic: t.Topic, Partition: p.Partition}
-				found[tp], _ = observed.Get[observed.Timestamps](&p.UnknownTags)
+				found[tp] = observed.GetWaiting(&p.UnknownTags)
 			}
 		}
 	}
@@ -183,7 +183,7 @@ func (cl *Client) readTimestamps(
 }
 
 func (r Reader) addProgress(
-	rows []GroupPartition, timestamps map[kafka.TopicPartition]observed.Timestamps, now time.Time,
+	rows []GroupPartition, timestamps map[kafka.TopicPartition]observed.Waiting, now time.Time,
 ) {
 	for _, p := range rows {
 		reading := r.Topics[p.Topic]
@@ -194,7 +194,7 @@ func (r Reader) addProgress(
 		}
 		reading.End += *p.EndOffset
 		if offset, ok := p.unreadOffset(); ok {
-			found := timestamps[kafka.TopicPartition{Topic: p.Topic, Partition: p.Partition}]
+			found := timestamps[kafka.TopicPartition{Topic: p.Topic, Partition: p.Partition}].For(r.Scope, offset)
 			age, hasAge := found.Age(offset, now)
 			reading.IsBehind = reading.IsBehind || found[offset] != observed.NoRecord && (hasAge || *p.Lag > 1)
 			reading.Age = max(reading.Age, age)

@@ -38,7 +38,8 @@ type QueueStatus struct {
 }
 
 // DescribeQueue returns the status of a share group. It needs Describe on the group and Read on its topics. An
-// unavailable partition is a partial failure, and makes the counts unknown. ListDeadLetters counts the dead letters.
+// unavailable partition is a partial failure, and makes the counts unknown. A topic that the user may not describe
+// also makes them unknown, with a warning. ListDeadLetters counts the dead letters.
 func (cl *Client) DescribeQueue(ctx context.Context, group string) (_ *QueueStatus, err error) {
 	defer convertError(&err)
 	g, err := cl.findShareGroup(ctx, group)
@@ -53,21 +54,36 @@ func (cl *Client) DescribeQueue(ctx context.Context, group string) (_ *QueueStat
 		Group: group, Topics: nonNil(sorts.SortedKeys(o.partitions)), DelayTopics: []DelayTopic{},
 		OldestAgeMs: lag.Explain(&o.Group, lag.DefaultTolerance).TimeLagMs, DeadLetterProblems: []string{},
 	}
-	failed := q.countRecords(o.Partitions)
-	delays, err := cl.ListDelayTopics(ctx)
+	failed := slices.Concat(q.countRecords(o.Partitions), cl.countScheduled(ctx, q))
+	if o.HasHiddenTopics {
+		cl.warnf("the counts are unknown, because %s", lag.HiddenTopicsReason)
+	}
+	if o.HasHiddenTopics || len(o.Partitions) == 0 {
+		q.Waiting, q.InFlight, q.Retrying, q.Scheduled, q.Expired = nil, nil, nil, nil, nil
+	}
+	return q, failed.partialError()
+}
+
+// countScheduled sets DelayTopics and Scheduled. A hidden delay topic is no failure, because another user may own it.
+func (cl *Client) countScheduled(ctx context.Context, q *QueueStatus) (failed failures) {
+	delays, hiddenTargets, err := cl.listDelayTopics(ctx)
 	failed.add(err, "count the scheduled records")
-	scheduled, isComplete := int64(0), err == nil
+	var scheduled int64
 	for _, d := range delays {
 		if slices.Contains(q.Topics, d.Target) {
 			q.DelayTopics = append(q.DelayTopics, d)
 			scheduled += d.Waiting
-			isComplete = isComplete && !d.IsPartial
+			if d.IsPartial {
+				failed.add(errors.New("a partition has no leader that responds"), "count the records of %s", d.Topic)
+			}
 		}
 	}
-	if isComplete {
+	if i := slices.IndexFunc(q.Topics, func(topic string) bool { return hiddenTargets[topic] }); i >= 0 {
+		cl.warnf("the scheduled records are unknown, because you may not describe a delay topic of %s", q.Topics[i])
+	} else if len(failed) == 0 {
 		q.Scheduled = &scheduled
 	}
-	return q, failed.partialError()
+	return failed
 }
 
 // countRecords sets the counts that the leaders of the partitions report. It returns the unavailable partitions.

@@ -71,10 +71,25 @@ func (q *analysis) retentionFinding(ps []*Partition) Finding {
 }
 
 func (*analysis) unavailableFinding(ps []*Partition) Finding {
-	return Finding{
+	f := Finding{
 		Cause: Unavailable, Summary: fmt.Sprintf("The lag in %s is unknown.", formatPartitions(ps)),
 		Evidence: partitionEvidence(ps, func(p *Partition) string { return p.Problem }),
 		Hint:     "Restart the brokers that host the replicas.", Command: "moldau cluster status",
+	}
+	if !slices.ContainsFunc(ps, func(p *Partition) bool { return !p.IsUnreadUnknown }) {
+		f.Hint, f.Command = "Check that the group's consumers are running. They skip the aborted batches.", ""
+	}
+	return f
+}
+
+// HiddenTopicsReason tells why the totals of a group with hidden topics are unknown.
+const HiddenTopicsReason = "you may not describe all topics of the group"
+
+func hiddenTopicsFinding() Finding {
+	return Finding{
+		Cause: Unavailable, Summary: "The lag is unknown, because " + HiddenTopicsReason + ".",
+		Evidence: []string{"the coordinator has omitted at least one topic"},
+		Hint:     "Ask an administrator for Read on all topics of the group.",
 	}
 }
 

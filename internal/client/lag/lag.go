@@ -113,7 +113,7 @@ type Explanation struct {
 	// is not lagging.
 	Summary string `json:"summary"`
 	// Lag is the number of unread offsets. TimeLagMs is how long the oldest of them has waited, in milliseconds. Both
-	// are nil if a partition is unavailable.
+	// are nil if a partition is unavailable or hidden, or if the group has none.
 	Lag       *int64 `json:"lag"`
 	TimeLagMs *int64 `json:"timeLagMs"`
 	// Findings are sorted by urgency. The list is empty if the group keeps up.
@@ -142,7 +142,8 @@ func Explain(g *Group, tolerance time.Duration) Explanation {
 	sorts.SortStableFunc(open, func(a, b *Partition) int { return cmp.Compare(b.Lag(), a.Lag()) })
 	e := Explanation{Findings: []Finding{}}
 	total := totalLag(open)
-	if !slices.ContainsFunc(open, func(p *Partition) bool { return p.Problem != "" }) {
+	hasProblem := slices.ContainsFunc(open, func(p *Partition) bool { return p.Problem != "" })
+	if !hasProblem && !g.HasHiddenTopics && len(g.Partitions) > 0 {
 		e.Lag, e.TimeLagMs = &total, new(longestWait(open).Milliseconds())
 	}
 	report := func(ps []*Partition, describe func([]*Partition) Finding) {
@@ -165,6 +166,9 @@ func Explain(g *Group, tolerance time.Duration) Explanation {
 	for _, c := range causes {
 		report(filter(open, c.matches), c.describe)
 		open = slices.DeleteFunc(open, c.matches)
+	}
+	if g.HasHiddenTopics {
+		e.Findings = append(e.Findings, hiddenTopicsFinding())
 	}
 	switch {
 	case len(e.Findings) > 0:

@@ -10,9 +10,11 @@ package extension
 // These tagged fields are exchanged between clients and brokers. A broker includes a tagged field in a response only if
 // the request contains the same tag.
 const (
-	// DiagnosticsTag carries data for the diagnosis of consumer lag in DescribeGroups, DescribeProducers and
-	// ListOffsets. Package observed defines the payloads.
-	DiagnosticsTag = 20_000
+	// DiagnosticsTag carries data for the diagnosis of consumer lag in DescribeGroups, DescribeProducers, ListOffsets,
+	// OffsetFetch and DescribeShareGroupOffsets. AbortedTimestampsTag can accompany it in a ListOffsets response.
+	// Package observed defines the payloads.
+	DiagnosticsTag       = 20_000
+	AbortedTimestampsTag = 20_003
 
 	// KeptCommitTag carries the prepared state of a transactional ID's last kept transaction that was committed
 	// (KIP-939) in DescribeTransactions. The payload is text: the producer ID, a colon, and the epoch.

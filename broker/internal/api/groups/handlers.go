@@ -45,6 +45,8 @@ type Handlers struct {
 	NodeID   kafka.NodeID
 	Replicas *replica.Manager
 	Brokers  *peer.Client
+	// ShareIsolation returns the isolation level of a share group.
+	ShareIsolation func(group string) replica.Isolation
 
 	// loggedHints is the set of hints that rejectDisabled has logged.
 	loggedHints locked.Map[string, bool]
@@ -129,11 +131,25 @@ func (h *Handlers) addDiagnostics(ctx context.Context, rc *request.Context, g *k
 	if err != nil {
 		return err
 	}
-	hidden := func(topic string) bool { return !rc.Allows(kmsg.ACLOperationDescribe, request.Topic(topic)) }
+	hidden := func(topic string) bool {
+		isHidden := !rc.Allows(kmsg.ACLOperationDescribe, request.Topic(topic))
+		seen.HasHiddenTopics = seen.HasHiddenTopics || isHidden
+		return isHidden
+	}
 	seen.Topics = slices.DeleteFunc(seen.Topics, hidden)
 	maps.DeleteFunc(seen.Commits, func(topic string, _ map[int32][]observed.Mark) bool { return hidden(topic) })
 	observed.Put(&g.UnknownTags, seen)
 	return nil
+}
+
+// addScope adds the scope of a group's offsets to the response, if the request asks for it.
+//
+// Differs from Kafka: a client can set a tagged field in OffsetFetch and DescribeShareGroupOffsets to learn whether the
+// response omits topics that it may not describe. Moldau's commands then show the lag as unknown instead of too low.
+func addScope(requested, response *kmsg.Tags, scope observed.Scope) {
+	if ok, _ := observed.Get[bool](requested); ok {
+		observed.Put(response, scope)
+	}
 }
 
 // ListGroups returns the groups that the client may describe. The state filter was added in version 4, and the type

@@ -9,6 +9,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/observed"
 )
 
 // OffsetFetch returns committed offsets. Versions up to 7 accept a single group, and version 1 cannot request all
@@ -46,7 +47,9 @@ func (h *Handlers) fetchOffsets(
 		switch g := &results[i]; {
 		case g.ErrorCode != 0:
 		case groups[i].Topics == nil:
-			g.Topics = filterVisibleTopics(rc, image, byID, g.Topics)
+			var scope observed.Scope
+			g.Topics, scope.HasHiddenTopics = filterVisibleTopics(rc, image, byID, g.Topics)
+			addScope(&groups[i].UnknownTags, &g.UnknownTags, scope)
 		default:
 			g.Topics = append(g.Topics, rejected[i]...)
 		}
@@ -156,16 +159,20 @@ func resolveTopics(
 // identifies topics by ID, it omits topics whose ID is unknown because they were deleted.
 func filterVisibleTopics(
 	rc *request.Context, image *metadata.Image, byID bool, topics []kmsg.OffsetFetchResponseGroupTopic,
-) []kmsg.OffsetFetchResponseGroupTopic {
-	known := topics[:0]
+) (known []kmsg.OffsetFetchResponseGroupTopic, hasHidden bool) {
+	known = topics[:0]
 	for _, t := range topics {
 		if topic := image.Topic(t.Topic); topic != nil && kafka.UUID(t.TopicID).IsZero() {
 			t.TopicID = topic.ID
 		}
-		if byID && kafka.UUID(t.TopicID).IsZero() || !rc.Allows(kmsg.ACLOperationDescribe, request.Topic(t.Topic)) {
+		if byID && kafka.UUID(t.TopicID).IsZero() {
+			continue
+		}
+		if !rc.Allows(kmsg.ACLOperationDescribe, request.Topic(t.Topic)) {
+			hasHidden = true
 			continue
 		}
 		known = append(known, t)
 	}
-	return known
+	return known, hasHidden
 }

@@ -12,7 +12,9 @@ import (
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/observed"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
@@ -40,7 +42,10 @@ func (h *Handlers) DescribeShareGroupOffsets(
 		g := kmsg.DescribeShareGroupOffsetsResponseGroup{GroupID: requested.GroupID}
 		err := h.authorizeShareGroup(rc, kmsg.ACLOperationDescribe, g.GroupID)
 		if err == nil && requested.Topics == nil {
-			requested.Topics, err = h.shareGroupTopics(ctx, rc, g.GroupID)
+			var scope observed.Scope
+			requested.Topics, scope.HasHiddenTopics, err = h.shareGroupTopics(ctx, rc, g.GroupID)
+			scope.ReadsAborted = h.ShareIsolation(g.GroupID) == replica.ReadUncommitted
+			addScope(&requested.UnknownTags, &g.UnknownTags, scope)
 		}
 		g.ErrorCode, g.ErrorMessage = codeAndMessage(err)
 		if err == nil {
@@ -54,7 +59,7 @@ func (h *Handlers) DescribeShareGroupOffsets(
 // shareGroupTopics returns the topics of a share group that the client may describe.
 func (h *Handlers) shareGroupTopics(
 	ctx context.Context, rc *request.Context, id string,
-) (topics []kmsg.DescribeShareGroupOffsetsRequestGroupTopic, err error) {
+) (topics []kmsg.DescribeShareGroupOffsetsRequestGroupTopic, hasHidden bool, err error) {
 	partitions, err := h.Groups.SharePartitions(ctx, id)
 	for topicID, indexes := range partitions.Topics() {
 		topic := h.Image().TopicByID(topicID)
@@ -63,9 +68,11 @@ func (h *Handlers) shareGroupTopics(
 				Topic:      topic.Name,
 				Partitions: indexes,
 			})
+		} else if topic != nil {
+			hasHidden = true
 		}
 	}
-	return topics, err
+	return topics, hasHidden, err
 }
 
 type shareOffset = kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 	"moldau.dev/moldau/internal/kafka/protocol"
@@ -22,9 +23,11 @@ func (h *Handlers) DescribeProducers(
 	resp := req.ResponseKind().(*kmsg.DescribeProducersResponse)
 	seen := make(map[kafka.TopicPartition]bool)
 	var queues map[kafka.TopicPartition]*observed.Queue
+	isolation := replica.ReadCommitted // The broker does not know the isolation level of a consumer group.
 	group, ok := observed.Get[observed.ShareGroup](&req.UnknownTags)
 	if ok && rc.Allows(kmsg.ACLOperationDescribe, request.Group(string(group))) {
 		queues = h.Shares.Observe(ctx, string(group), readablePartitions(rc, req))
+		isolation = h.Shares.Isolation(string(group))
 	}
 	for _, t := range req.Topics {
 		topic := kmsg.NewDescribeProducersResponseTopic()
@@ -45,7 +48,7 @@ func (h *Handlers) DescribeProducers(
 				result := h.describeProducers(tp, topicErr)
 				if requested && topicErr == nil {
 					from := kafka.Offset(fromOffsets[p])
-					h.addDiagnostics(rc, tp, from, queues[tp], deadLetterProblem, &result.UnknownTags)
+					h.addDiagnostics(rc, tp, from, isolation, queues[tp], deadLetterProblem, &result.UnknownTags)
 				}
 				topic.Partitions = append(topic.Partitions, result)
 			}
@@ -96,8 +99,8 @@ func (h *Handlers) describeProducers(tp kafka.TopicPartition, err error) kmsg.De
 // Differs from Kafka: a client can set a tagged field in DescribeProducers to ask which consumers fetch from a
 // partition. `moldau groups explain` uses this.
 func (h *Handlers) addDiagnostics(
-	rc *request.Context, tp kafka.TopicPartition, from kafka.Offset, queue *observed.Queue, deadLetterProblem string,
-	tags *kmsg.Tags,
+	rc *request.Context, tp kafka.TopicPartition, from kafka.Offset, isolation replica.Isolation,
+	queue *observed.Queue, deadLetterProblem string, tags *kmsg.Tags,
 ) {
 	r, err := h.Replicas.Replica(tp)
 	if err != nil || r.Log().Offline() != nil {
@@ -106,7 +109,7 @@ func (h *Handlers) addDiagnostics(
 	if queue != nil {
 		from = kafka.Offset(queue.StartOffset)
 	}
-	seen := r.Observe(from)
+	seen := r.Observe(from, isolation)
 	seen.Queue, seen.DeadLetterProblem = queue, deadLetterProblem
 	if !rc.Allows(kmsg.ACLOperationDescribeConfigs, request.Topic(tp.Topic)) {
 		seen.Retention = observed.Retention{}

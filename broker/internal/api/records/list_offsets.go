@@ -92,7 +92,7 @@ func (h *Handlers) ListOffsets(
 			if offsets, requested := observed.Get[observed.Offsets](&p.UnknownTags); requested && err == nil {
 				offsets = offsets[:min(len(offsets), reads)]
 				reads -= len(offsets)
-				observed.Put(&partition.UnknownTags, h.Replicas.Timestamps(tp, offsets))
+				h.Replicas.Timestamps(tp, offsets).Put(&partition.UnknownTags)
 			}
 			topic.Partitions = append(topic.Partitions, partition)
 		}

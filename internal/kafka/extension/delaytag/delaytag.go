@@ -12,8 +12,18 @@ import (
 // describe.
 var Status = storetag.Method[struct{}, []PartitionStatus]{Name: "delay.status"}
 
-// Hidden replaces the name of a target.
+// Topics returns the delay topics in the broker's metadata, including those without a leader. It omits a topic if the
+// caller may describe neither it nor its target.
+var Topics = storetag.Method[struct{}, []Topic]{Name: "delay.topics"}
+
+// Hidden replaces the name of a topic.
 const Hidden = "[hidden]"
+
+// Topic is a delay topic. Name is Hidden if the caller may not describe it. Target is as in PartitionStatus.
+type Topic struct {
+	Name   string `json:"name"`
+	Target string `json:"target"`
+}
 
 // PartitionStatus describes one partition of a delay topic.
 type PartitionStatus struct {

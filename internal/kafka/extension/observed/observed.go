@@ -1,14 +1,16 @@
 // Package observed defines diagnostic data about consumers for which the Kafka protocol has no fields: the clients that
 // fetch from a partition, the recent events of a group, and the progress of its commits.
 //
-// The data is sent as JSON in one tagged field (KIP-482) of three APIs, and only if the client sets that field in its
+// The data is sent as JSON in one tagged field (KIP-482) of five APIs, and only if the client sets that field in its
 // request. Apache Kafka ignores unknown tags.
 //
-//	API                Request payload                  Response payload
-//	DescribeGroups     true (request for one group)     Group, in the group
-//	DescribeProducers  PartitionOffsets, in each topic  Partition, in each partition
-//	                   ShareGroup, at the top level     the same, with Partition.Queue
-//	ListOffsets        Offsets, in each partition       Timestamps, in each partition
+//	API                        Request payload                  Response payload
+//	DescribeGroups             true (request for one group)     Group, in the group
+//	DescribeProducers          PartitionOffsets, in each topic  Partition, in each partition
+//	                           ShareGroup, at the top level     the same, with Partition.Queue
+//	ListOffsets                Offsets, in each partition       Timestamps, in each partition (two fields)
+//	OffsetFetch                true, in each group              Scope, in each group
+//	DescribeShareGroupOffsets  true, in each group              Scope, in each group
 //
 // The permissions of these APIs apply: Describe on the group, and Read or Describe on the topic. All times except
 // record timestamps are sent as ages in nanoseconds, so that the clocks of nodes and clients need not agree.
@@ -27,7 +29,7 @@ import (
 
 // Value is a type constraint that lists the payload types which this package's tagged field can carry.
 type Value interface {
-	bool | ShareGroup | PartitionOffsets | Group | Partition | Offsets | Timestamps
+	bool | ShareGroup | PartitionOffsets | Group | Partition | Offsets | Timestamps | Scope
 }
 
 // Put stores a value in the tagged field.
@@ -86,6 +88,16 @@ type Group struct {
 	// Commits holds up to three offset commits per topic and partition, oldest first. Commits that did not change the
 	// offset are omitted. The last entry is the current committed offset.
 	Commits map[string]map[int32][]Mark `json:"commits"`
+	// HasHiddenTopics is true if Topics or Commits lacks a topic that the client may not describe.
+	HasHiddenTopics bool `json:"hasHiddenTopics,omitempty"`
+}
+
+// Scope tells a client how to interpret the list of all offsets of a group.
+type Scope struct {
+	// HasHiddenTopics is true if the list lacks a topic that the client may not describe.
+	HasHiddenTopics bool `json:"hasHiddenTopics,omitempty"`
+	// ReadsAborted is true for a share group with the isolation level read_uncommitted.
+	ReadsAborted bool `json:"readsAborted,omitempty"`
 }
 
 // Event is a membership change or a rebalance of a group.
@@ -132,6 +144,36 @@ type Offsets []int64
 // entry is missing if the timestamp is unknown.
 type Timestamps map[int64]int64
 
+// Waiting holds the timestamps of the records that wait at the requested offsets of a partition.
+type Waiting struct {
+	Committed Timestamps
+	// Aborted has an entry for each offset whose first record is aborted. It has the timestamp of that record.
+	Aborted Timestamps
+}
+
+// GetWaiting decodes the tagged fields of a partition in a ListOffsets response.
+func GetWaiting(tags *kmsg.Tags) (w Waiting) {
+	w.Committed, _ = Get[Timestamps](tags)
+	w.Aborted, _ = extension.GetJSON[Timestamps](tags, extension.AbortedTimestampsTag, math.MaxInt)
+	return w
+}
+
+// Put stores w in the tagged fields of a partition in a ListOffsets response.
+func (w Waiting) Put(tags *kmsg.Tags) {
+	Put(tags, w.Committed)
+	if len(w.Aborted) > 0 {
+		extension.PutJSON(tags, extension.AbortedTimestampsTag, w.Aborted)
+	}
+}
+
+// For returns the timestamps that apply to a group at an offset.
+func (w Waiting) For(group Scope, offset int64) Timestamps {
+	if _, ok := w.Aborted[offset]; ok && group.ReadsAborted {
+		return w.Aborted
+	}
+	return w.Committed
+}
+
 // NoRecord is later than any timestamp, so that earlier releases also derive the age 0 from it.
 const NoRecord = math.MaxInt64
 
@@ -151,8 +193,11 @@ type Partition struct {
 	LastStableOffset int64 `json:"lastStableOffset"`
 	HighWatermark    int64 `json:"highWatermark"`
 	// Unread is the offset of the next record that the group would receive. The broker starts from the group's offset
-	// in the request (see PartitionOffsets) and skips transaction markers and aborted records.
+	// in the request (see PartitionOffsets) and skips transaction markers. It also skips aborted records, unless the
+	// group is a share group that receives them.
 	Unread int64 `json:"unread"`
+	// IsUnreadUnknown is true if there were too many batches to skip. Unread is then only a lower bound.
+	IsUnreadUnknown bool `json:"isUnreadUnknown,omitempty"`
 	// UnreadAge is the age of the record batch at offset Unread. UnstableAge is the age of the batch at
 	// LastStableOffset. Both are computed from the batch's timestamp, and are 0 if it has none.
 	UnreadAge   time.Duration `json:"unreadAge"`
