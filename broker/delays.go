@@ -85,8 +85,9 @@ func (b *brokerServer) delayCalls() []cluster.StoreCall {
 func (b *brokerServer) listDelayTopics(_ context.Context, rc *request.Context, _ struct{}) ([]delaytag.Topic, error) {
 	image, all := b.replicas.Image(), []delaytag.Topic{}
 	for t := range image.Topics() {
-		switch target := strings.TrimSpace(image.TopicConfig(t.Name)[config.DelayTargetKey]); {
-		case target == "":
+		target, isDelay := config.CopyTarget(config.DelayTargetKey, image.TopicConfig(t.Name)[config.DelayTargetKey])
+		switch {
+		case !isDelay:
 		case rc.Allows(kmsg.ACLOperationDescribe, request.Topic(t.Name)):
 			if !maySeeTarget(rc, t.Name, target) {
 				target = delaytag.Hidden

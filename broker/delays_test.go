@@ -345,7 +345,8 @@ func TestSettingThatCopiesRecordsNeedsPermissionForBothEnds(t *testing.T) {
 			t.Helper()
 			altered := must.Get(alice.ValidateAlterTopicConfigs(t.Context(),
 				[]kadm.AlterConfig{{Name: name, Value: &value}}, "later"))(t)[0]
-			created := must.Get(alice.ValidateCreateTopics(t.Context(), 1, 1, map[string]*string{name: &value}, "new"))(t)
+			configs := map[string]*string{name: &value}
+			created := must.Get(alice.ValidateCreateTopics(t.Context(), 1, 1, configs, "new"))(t)
 			for _, got := range []string{altered.ErrMessage, created["new"].ErrMessage} {
 				if strings.Contains(got, " needs ") != (message != "") || !strings.Contains(got, message) {
 					t.Errorf("%s=%s: got %q, want %q", name, value, got, message)

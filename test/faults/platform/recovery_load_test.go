@@ -154,7 +154,7 @@ func (a *applications) runTransaction(ctx context.Context, cl *kgo.Client) bool 
 	if pause.For(ctx, rand.N(500*time.Millisecond)) != nil || !isWritten {
 		return false
 	} else if rand.IntN(5) == 0 {
-		return cl.EndTransaction(ctx, kgo.TryAbort) == nil //nolint:forbidigo // Only a commit needs the wrapper.
+		return cl.EndTransaction(ctx, kgo.TryAbort) == nil
 	}
 	a.ledger.locked(func() { *o = inDoubt })
 	if client.CommitTransaction(ctx, cl) != nil {
