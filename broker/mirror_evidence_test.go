@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/client/admin"
@@ -367,5 +368,152 @@ func TestPromotionAbortsATransactionThatStaysOpenInTheSource(t *testing.T) {
 	standby.mirror(source)
 	if got := standby.promote().Topics[0].Aborted; len(got) != 1 {
 		t.Errorf("got the aborted transactions %v, want one", got)
+	}
+}
+
+// awaitStored waits until the only broker has stored what it knows about its mirrored partitions. It does that before
+// it begins to copy a new topic.
+func (s *site) awaitStored(source *site) {
+	s.t.Helper()
+	source.CreateTopic("later", 1)
+	s.awaitEnd("later", 0)
+}
+
+func TestDivergedCopyOutlastsItsEvidenceAndARestart(t *testing.T) {
+	source, standby := startPair(t)
+	source.Produce("a", "kept")
+	source.Broker(1).Restart()
+	source.Produce("a", "lost")
+	standby.mirror(source)
+	standby.awaitEnd("a", 2)
+	source.Broker(1).PowerFailure()
+	source.Broker(1).Start()
+	standby.awaitHalt(mirrortag.Diverged)
+	standby.awaitStored(source)
+	standby.Broker(1).Stop()
+	source.Produce("a", "purged", "purged")
+	source.Produce("a", "new")
+	source.deleteBelow(3)
+	standby.Broker(1).Start()
+	standby.await("a", "the partition is compared again", func(p mirrortag.Partition) bool {
+		return p.End != 2 && p.End != mirrortag.Unknown || strings.Contains(p.Error, "has since deleted")
+	})
+	standby.WantRecords("a", "kept", "lost")
+
+	source.Broker(1).Stop()
+	standby.Broker(1).Restart()
+	standby.awaitHalt(mirrortag.Diverged)
+	source.Broker(1).Start()
+	standby.follow(source, "unverified kept", "unverified lost")
+	standby.awaitEnd("a", 4)
+}
+
+func TestResyncOfOneTopicKeepsTheOthersFromAnotherCluster(t *testing.T) {
+	first, standby := startPair(t)
+	second := startSite(t, 1)
+	first.CreateTopic("b", 1)
+	first.Produce("a", "common")
+	second.mirror(first)
+	second.awaitEnd("a", 1)
+	second.awaitEnd("b", 0)
+	second.failover()
+	first.Produce("a", "only here")
+	standby.mirror(first)
+	standby.awaitEnd("a", 2)
+	second.Produce("a", "purged", "purged")
+	second.Produce("a", "new")
+	second.deleteBelow(3)
+
+	request := admin.FailbackRequest{Selection: east, Spec: second.spec()}
+	request.Topics = []string{"b"}
+	plan := must.Get(standby.admin.PlanFailback(t.Context(), request))(t)
+	must.OK(t, standby.admin.Failback(t.Context(), plan, new(savedValues)))
+	standby.awaitEnd("b", 0)
+	standby.await("a", "the partition halts or goes on", func(p mirrortag.Partition) bool {
+		return p.Halt == mirrortag.OtherCluster || p.End > 2
+	})
+	standby.WantRecords("a", "common", "only here")
+	standby.follow(second, "unverified common", "unverified only here")
+	standby.awaitEnd("a", 4)
+}
+
+func TestSkippedRecordsOfAnEmptyCopyAreCounted(t *testing.T) {
+	source, standby := startPair(t)
+	standby.mirror(source)
+	standby.awaitEnd("a", 0)
+	standby.awaitStored(source)
+	standby.Broker(1).Stop()
+	must.Get(source.kadm.CreatePartitions(t.Context(), 1, "a"))(t)
+	producer := source.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	for partition := range int32(2) {
+		must.OK(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "a", Partition: partition}).FirstErr())
+		all := kadm.Offsets{"a": {partition: {Topic: "a", Partition: partition, At: 1}}}
+		must.OK(t, must.Get(source.kadm.DeleteRecords(t.Context(), all))(t).Error())
+	}
+	standby.Broker(1).Start()
+	standby.await("a", "the new partition follows", func(p mirrortag.Partition) bool { return p.Partition == 1 })
+	for _, p := range standby.promote().Topics[0].Partitions {
+		if p.Skipped != 1 {
+			t.Errorf("got %+v, want one skipped offset", p)
+		}
+	}
+}
+
+func TestFailoverNamesAndCanKeepExpiredRecords(t *testing.T) {
+	t.Parallel()
+	source := startSite(t, 1, "log.retention.check.interval.ms=86400000")
+	standby := startSite(t, 1, "log.retention.check.interval.ms=1")
+	for topic, setting := range map[string]string{"a": "retention.ms=1", "b": "retention.bytes=0", "c": "flush.ms=1"} {
+		source.CreateTopic(topic, 1, setting)
+		source.Produce(topic, "old")
+	}
+	standby.mirror(source)
+	for _, topic := range []string{"a", "b", "c"} {
+		standby.awaitEnd(topic, 1)
+	}
+	request := admin.StopMirrorRequest{Selection: east, DryRun: true}
+	report := must.Get(standby.admin.FailoverMirror(t.Context(), request))(t)
+	if got := fmt.Sprint(report.Findings(time.Now())); !strings.Contains(got, "are writable: a, b.") {
+		t.Errorf("got %s, want a warning about a and b", got)
+	}
+	request.DryRun, request.KeepRecords = false, true
+	if got := must.Get(standby.admin.FailoverMirror(t.Context(), request))(t).DeletionFindings(); len(got) > 0 {
+		t.Errorf("got %q, want no warning", got)
+	}
+	standby.WantRecords("a", "old")
+	standby.WantRecords("b", "old")
+}
+
+func TestDrillAndFailoverAccountForNewTopicsAndPartitions(t *testing.T) {
+	source, standby := startPair(t)
+	spec := source.spec()
+	spec.SyncIntervalMs = time.Minute.Milliseconds()
+	must.OK(t, standby.admin.PutMirror(t.Context(), mirrortag.PutArgs{Spec: *spec, Create: true}))
+	standby.awaitEnd("a", 0)
+	added := time.Now()
+	must.Get(source.kadm.CreatePartitions(t.Context(), 1, "a"))(t)
+	source.CreateTopic("b", 1)
+	checks, _ := standby.admin.DrillMirror(t.Context(), east)
+	report := standby.failover()
+	if report.Topics[0].ListedAtMs > added.UnixMilli() {
+		t.Skip("the test has taken longer than the sync interval")
+	}
+	want := []string{"the source's topic b has no copy yet", "a has only 1 of the source's 2 partitions"}
+	if got := checks[2].Failures; !slices.Equal(got, want) {
+		t.Errorf("got the failures %q, want %q", got, want)
+	}
+	since := "received after " + human.Timestamp(report.Topics[0].ListedAtMs)
+	if got := fmt.Sprint(report.Findings(time.Now())); !strings.Contains(got, since) {
+		t.Errorf("got %s, want %q", got, since)
+	}
+}
+
+func TestFailbackRefusesTheActiveClusterAfterAnUndoneFailover(t *testing.T) {
+	source, standby := startFailedOverPair(t, "0")
+	undo := must.Get(standby.admin.PlanFailback(t.Context(), admin.FailbackRequest{Selection: east, Force: true}))(t)
+	must.OK(t, standby.admin.Failback(t.Context(), undo, new(savedValues)))
+	_, err := source.admin.PlanFailback(t.Context(), admin.FailbackRequest{Selection: east, Spec: standby.spec()})
+	if !strings.Contains(fmt.Sprint(err), "may still be the active one") {
+		t.Errorf("got %v, want a refusal", err)
 	}
 }

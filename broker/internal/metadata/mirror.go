@@ -21,6 +21,14 @@ type Mirror struct {
 	SourceClusterID string         `json:"sourceClusterId"`
 	// IsStopped is true if the mirror no longer adds topics or copies ACLs.
 	IsStopped bool `json:"stopped,omitempty"`
+	// SourceChangedMs is the Unix time at which SourceClusterID last changed, or 0. The controller sets it so that it
+	// is at least the SinceMs of each earlier state of a topic, and below that of each later one.
+	SourceChangedMs int64 `json:"sourceChangedMs,omitempty"`
+}
+
+// FollowsFormerSource reports whether a topic is a copy from a cluster that is no longer the mirror's source.
+func (m *Mirror) FollowsFormerSource(t MirroredTopic) bool {
+	return t.State == mirrortag.Mirroring && t.SinceMs <= m.SourceChangedMs
 }
 
 // MirroredTopic is the durable state of a topic that a mirror copies or has copied. It outlives the topic, so that the
@@ -79,8 +87,28 @@ type MirrorDetails struct {
 	KeptOffsets []KeptOffsets `json:"keptOffsets,omitempty"`
 	// Skipped holds the offsets that the source has deleted before they were copied, by partition.
 	Skipped map[int32]Skipped `json:"skipped,omitempty"`
+	// Partitions holds the entries that are not zero, by partition. A truncation clears it.
+	Partitions map[int32]MirroredPartition `json:"partitions,omitempty"`
 	// Outcome is set in the state Stopped.
 	Outcome *mirrortag.Outcome `json:"outcome,omitempty"`
+}
+
+// MirroredPartition is what the next leader of a mirrored partition must know, and cannot learn from the log.
+type MirroredPartition struct {
+	// HasBegun is true if the partition has no records yet, but has followed the source from offset 0.
+	HasBegun bool `json:"begun,omitempty"`
+	// Halt and Error are as in mirrortag.Partition.
+	Halt  mirrortag.Halt `json:"halt,omitempty"`
+	Error string         `json:"error,omitempty"`
+	// HasDiverged is true if Halt is Diverged, or has replaced that reason.
+	HasDiverged bool `json:"diverged,omitempty"`
+}
+
+// MirroredPartitionChange replaces a MirroredPartition, unless the partition has another leader epoch by then.
+type MirroredPartitionChange struct {
+	MirroredPartition
+	Partition   int32             `json:"partition"`
+	LeaderEpoch kafka.LeaderEpoch `json:"leaderEpoch"`
 }
 
 // KeptOffsets holds the offsets of one group in one topic.
@@ -330,6 +358,8 @@ type MirroredTopicChange struct {
 	// MirrorDetails.KeptOffsets. A repeated gap counts once.
 	Gaps               []Gap `json:"gaps,omitempty"`
 	HasRestoredOffsets bool  `json:"restoredOffsets,omitempty"`
+	// Partitions applies if the state stays Mirroring.
+	Partitions []MirroredPartitionChange `json:"partitions,omitempty"`
 }
 
 // NewMirroredTopicChange returns a change of a topic to a state, on the condition that the topic is as in the image.

@@ -270,23 +270,39 @@ func pendingRecopies(image *metadata.Image, mirror string) (problems []mirrortag
 }
 
 // Stop implements mirrortag.Stop.
-func (s *Service) Stop(ctx context.Context, selection mirrortag.Selection) (none struct{}, _ error) {
+func (s *Service) Stop(ctx context.Context, args mirrortag.StopArgs) (none struct{}, _ error) {
 	// First stop the addition of topics. This change also brings this broker's metadata up to date.
-	change := metadata.MirrorChange{Mirror: selection.Mirror, Stop: len(selection.Topics) == 0}
+	change := metadata.MirrorChange{Mirror: args.Mirror, Stop: len(args.Topics) == 0}
 	if err := s.commitAll(ctx, change); err != nil {
 		return none, err
 	}
 	image := s.image()
-	topics, err := selectTopics(image, selection)
+	topics, err := selectTopics(image, args.Selection)
 	if err != nil {
 		return none, err
 	}
 	for _, topic := range topics {
 		if state := image.MirroredTopic(topic.Name).State; state.IsReadOnly() && state != mirrortag.Stopping {
-			change.Topics = append(change.Topics, image.NewMirroredTopicChange(topic.Name, mirrortag.Stopping))
+			t := image.NewMirroredTopicChange(topic.Name, mirrortag.Stopping)
+			if args.KeepRecords {
+				t.Configs = withoutRetention(image.TopicConfig(topic.Name))
+			}
+			change.Topics = append(change.Topics, t)
 		}
 	}
 	return none, s.commitAll(ctx, change)
+}
+
+// withoutRetention returns those overrides of a topic that a mirror copies, with an unlimited retention.
+func withoutRetention(overrides map[string]string) map[string]string {
+	configs := map[string]string{}
+	for name, value := range overrides {
+		if mirrortag.IsMirroredConfig(name) {
+			configs[name] = value
+		}
+	}
+	configs["retention.ms"], configs["retention.bytes"] = "-1", "-1"
+	return configs
 }
 
 // Report implements mirrortag.Report.

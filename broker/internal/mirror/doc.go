@@ -16,7 +16,8 @@
 //   - A response of the source's leader proves nothing until its in-sync replicas have confirmed it (confirm.go).
 //   - The log passes a hole in the source's log only if the hole has held no tombstone that it needs (keys.go).
 //   - The local leader epoch is above the epochs of all mirrored batches.
-//   - Records that the source has lost are discarded only by the call Resume, or by retention.
+//   - Records that the source is known to have lost are discarded only by the call Resume (durable.go).
+//   - A topic follows another cluster than before only after the call Resume.
 //   - No copied group offset is beyond the high watermark. No records are discarded while a group consumes them.
 //   - A topic becomes writable only after all its in-sync replicas have the same mirrored records.
 package mirror

@@ -84,6 +84,13 @@ func (s *Service) Compare(ctx context.Context, args mirrortag.CompareArgs) ([]mi
 		state := image.MirroredTopic(name)
 		d := differenceOf(image.Topic(name), state, local.SourceIDs[name], found[name])
 		d.Verdict = judge(&d, began)
+		// After a failover has been undone, the leader epochs still look as if the source had taken over.
+		d.IsOriginal = d.IsOriginal || source.topics[name].isReadOnly && !state.State.IsReadOnly()
+		if stored != nil && state.Mirror == args.Mirror && state.State == mirrortag.Mirroring {
+			if err := cmp.Or(source.checkCluster(stored), checkOrigin(stored, state)); err != nil {
+				d.Verdict = verdict.Disprove(began, "%s: %v", name, err)
+			}
+		}
 		all = append(all, d)
 	}
 	if args.Consumers {
@@ -227,13 +234,14 @@ func (s *Service) newProbes(
 		if topic == nil || source.topics[name] == nil {
 			return nil, fmt.Errorf("the topic %s has just been deleted", name)
 		}
+		details := lazyDetails(image, name)
 		for r, epoch := range s.ledReplicas(topic) {
 			// Look at the transactions first. The end that is read afterwards then includes their markers.
 			if open := r.Log().OpenTransactions(); len(open) > 0 && state.EndsLocalTransactions() {
 				return nil, fmt.Errorf("the producer %d has an open transaction in %v; wait for its timeout, or find "+
 					"it with 'moldau transactions list' and abort it", open[0].ProducerID, r.TopicPartition())
 			}
-			status := statusOf(r, epoch, state, known[r])
+			status := statusOf(r, epoch, state, known[r], details)
 			if status.Unreplicated != "" {
 				return nil, fmt.Errorf("%v: %s", r.TopicPartition(), status.Unreplicated)
 			}

@@ -161,10 +161,14 @@ func newReporter(mirror string, status *clusterStatus) *reporter {
 }
 
 func (r *reporter) outcome(topic *metadata.Topic) mirrortag.Outcome {
-	o := mirrortag.Outcome{Topic: topic.Name, SyncedAtMs: r.sync.SyncedAtMs, OffsetsAhead: r.sync.OffsetsAhead}
+	o := mirrortag.Outcome{
+		Topic: topic.Name, ListedAtMs: r.sync.ListedAtMs,
+		SyncedAtMs: r.sync.SyncedAtMs, OffsetsAhead: r.sync.OffsetsAhead,
+	}
 	for id, p := range r.ofTopic(topic) {
 		tp := kafka.TopicPartition{Topic: topic.Name, Partition: int32(id)}
 		o.Partitions = append(o.Partitions, p.Partition)
+		o.ExceedsRetention = o.ExceedsRetention || p.ExceedsRetention
 		if p.Halt != "" {
 			o.SyncedAtMs = 0 // The offsets have not been copied since the halt.
 		}

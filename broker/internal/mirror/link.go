@@ -49,7 +49,9 @@ func (l *link) run(ctx context.Context) {
 	defer l.source.close()
 	l.goroutines.Go(func() { l.syncer.run(ctx) })
 	for ctx.Err() == nil {
-		l.assign(ctx, l.updatePartitions())
+		led := l.updatePartitions()
+		l.storeDurable(ctx, led)
+		l.assign(ctx, led)
 		_ = pause.For(ctx, minLinkInterval)
 		l.wake.wait(ctx, linkInterval)
 	}
@@ -58,31 +60,34 @@ func (l *link) run(ctx context.Context) {
 // ledPartition is a partition in the state Mirroring that this broker leads.
 type ledPartition struct {
 	*partition
-	epoch    kafka.LeaderEpoch
-	sourceID string
+	epoch kafka.LeaderEpoch
+	topic metadata.MirroredTopic
 }
 
 // updatePartitions makes the mirror's partitions match the metadata, and returns those that must be copied.
 func (m *mirror) updatePartitions() (copied []ledPartition) {
-	old, next := *m.partitions.Load(), partitions{}
-	for topic, state := range m.service.image().TopicsOfMirror(m.name) {
+	old, next, image := *m.partitions.Load(), partitions{}, m.service.image()
+	for topic, state := range image.TopicsOfMirror(m.name) {
 		if state.State == mirrortag.Stopped || state.State == mirrortag.Truncating {
 			continue
 		}
+		details := lazyDetails(image, topic.Name)
 		for r, epoch := range m.service.ledReplicas(topic) {
 			p := old[r]
 			if p == nil || state.State == mirrortag.Mirroring && p.sinceMs != state.SinceMs {
 				p = &partition{
 					mirror: m, replica: r, tp: r.TopicPartition(), sinceMs: state.SinceMs,
 					sourceEnd: kafka.UnknownOffset, emptyAt: time.UnixMilli(state.EmptyAtMs),
+					loadedEpoch: kafka.NoLeaderEpoch,
 				}
-				if slices.Contains(m.service.image().MirrorDetails(topic.Name).Emptied, p.tp.Partition) {
+				if slices.Contains(details().Emptied, p.tp.Partition) {
 					p.emptyAt = time.UnixMilli(state.SinceMs)
 				}
 			}
+			p.load(epoch, details)
 			next[r] = p
 			if state.State == mirrortag.Mirroring {
-				copied = append(copied, ledPartition{p, epoch, state.SourceID})
+				copied = append(copied, ledPartition{p, epoch, state})
 			} else {
 				p.setTask(nil, nil)
 			}
@@ -168,8 +173,9 @@ func (l *link) locate(ctx context.Context, partitions []ledPartition, found func
 			}
 			continue
 		}
-		located := source.locate(&probe{tp: p.tp}, p.sourceID)
-		if err := cmp.Or(source.checkCluster(l.definition), located.err); err != nil {
+		located := source.locate(&probe{tp: p.tp}, p.topic.SourceID)
+		err := cmp.Or(source.checkCluster(l.definition), located.err, checkOrigin(l.definition, p.topic))
+		if err != nil {
 			p.setTask(nil, err)
 			continue
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/internal/base/verdict"
 	"moldau.dev/moldau/internal/kafka"
@@ -37,9 +38,13 @@ type partition struct {
 	task *task
 	// isCopying is true from a successful comparison until the next failure or the next task.
 	isCopying bool
-	// err is the last failure, and halted the last one that needs an operator. Only success clears them.
-	err    error
-	halted *haltError
+	// err is the last failure. Only success clears it.
+	err error
+	// durable includes the last failure that needs an operator. It was loaded in loadedEpoch (durable.go). isStored is
+	// true if the metadata was found to have the value stored, and no change has been sent since.
+	durable, stored metadata.MirroredPartition
+	isStored        bool
+	loadedEpoch     kafka.LeaderEpoch
 
 	sourceStart, sourceEnd kafka.Offset
 	// completeAt is the last time at which the log had all records of the source. See also observe.
@@ -54,7 +59,8 @@ type partition struct {
 	isr         []kafka.NodeID
 	locatedAt   time.Time
 	needsLookup bool
-	// isLeader is the last proof that the task's route is current. doubt tells why there is no later one.
+	// isLeader is the last confirmation, by the source's in-sync replicas, that the task fetches from the current
+	// leader. If a later attempt to confirm that has failed, doubt holds the reason.
 	isLeader verdict.Verdict
 	doubt    string
 }
@@ -112,15 +118,19 @@ func (p *partition) fail(err error) {
 	if !ok {
 		return
 	}
-	if p.halted == nil || p.halted.halt != halted.halt {
+	if p.durable.Halt != halted.halt {
 		p.mirror.logger.Error("Halting a mirrored partition", "partition", p.tp.String(), "error", err,
 			"hint", halted.halt.Hint(p.mirror.name, p.tp.Topic))
 	}
-	p.halted = halted
+	p.durable.Halt, p.durable.Error = halted.halt, halted.message
+	p.durable.HasDiverged = p.durable.HasDiverged || halted.halt == mirrortag.Diverged
 }
 
-func (p *partition) isHalted(reason mirrortag.Halt) bool {
-	return p.halted != nil && p.halted.halt == reason
+func (p *partition) liftHalt() { p.durable = metadata.MirroredPartition{HasBegun: p.durable.HasBegun} }
+
+// staysDiverged reports whether the log has diverged, and the source has since deleted the records that could show it.
+func (p *partition) staysDiverged(c *probe) bool {
+	return p.durable.HasDiverged && !c.overlaps() && c.start < c.end
 }
 
 // begin decides from a comparison whether the source's records can be appended to the log.
@@ -136,8 +146,9 @@ func (t *task) begin(c *probe) error {
 	case c.common < c.end:
 		return halt(mirrortag.Diverged, "the source has lost the records at the offsets %d to %d: %s",
 			c.common, c.end-1, causes)
-	case !c.overlaps() && c.start < c.end && t.isHalted(mirrortag.Diverged):
-		return t.halted // The source's retention has only removed the evidence.
+	case t.staysDiverged(c):
+		return halt(mirrortag.Diverged, "the source has lost records before offset %d, and has since deleted the "+
+			"offsets that show which ones: %s", c.end, causes)
 	case c.end < c.sourceStart:
 		if err := t.skipTo(c.sourceStart); err != nil {
 			return err
@@ -147,8 +158,10 @@ func (t *task) begin(c *probe) error {
 		t.noteWritten(header.MaxTimestamp())
 	}
 	t.sourceStart, t.sourceEnd, t.isCopying, t.err = c.sourceStart, c.sourceEnd, true, nil
-	if !t.isHalted(mirrortag.MissedDeletes) { // Only the next batches can show that this halt has ended.
-		t.halted = nil
+	t.durable.HasBegun = t.durable.HasBegun || c.end == 0 && c.sourceStart == 0
+	// Only the next batches can show that the halt MissedDeletes has ended.
+	if t.durable.Halt != mirrortag.MissedDeletes || c.end >= c.sourceEnd {
+		t.liftHalt()
 	}
 	return nil
 }
@@ -169,7 +182,7 @@ func (t *task) skipTo(start kafka.Offset) error {
 // isStarting reports whether a log with the given end has not begun to follow the source. It misses nothing by starting
 // at the source's log start offset.
 func (p *partition) isStarting(end kafka.Offset) bool {
-	return end == 0 && p.sourceEnd == kafka.UnknownOffset
+	return end == 0 && !p.durable.HasBegun
 }
 
 func (p *partition) noteWritten(timestampMs int64) {
@@ -189,7 +202,8 @@ func (t *task) apply(got *kmsg.FetchResponseTopicPartition) error {
 	log := t.replica.Log()
 	wasEmpty := log.LogStartOffset() == log.LogEndOffset()
 	if wasEmpty {
-		t.emptyAt, t.halted, t.deletes.keys = time.Now(), nil, verdict.Verdict{}
+		t.emptyAt, t.deletes.keys = time.Now(), verdict.Verdict{}
+		t.liftHalt()
 	}
 	acceptsHoles := wasEmpty || t.worker.link.definition.Spec.AllowMissedDeletes
 	for rest := got.RecordBatches; ; {
@@ -201,7 +215,8 @@ func (t *task) apply(got *kmsg.FetchResponseTopicPartition) error {
 			return err
 		}
 		t.mirror.bytes.Add(int64(size))
-		rest, t.halted = rest[size:], nil
+		t.liftHalt()
+		rest = rest[size:]
 	}
 }
 
@@ -248,8 +263,8 @@ func (p *partition) describe(status *mirrortag.Partition) {
 	p.observe()
 	status.SourceEnd, status.CompleteAtMs = int64(p.sourceEnd), max(p.completeAt.UnixMilli(), 0)
 	switch {
-	case p.halted != nil:
-		status.Halt, status.Error = p.halted.halt, p.halted.message
+	case p.durable.Halt != "":
+		status.Halt, status.Error = p.durable.Halt, p.durable.Error
 	case p.err != nil:
 		status.Error = p.err.Error()
 	case !p.isCopying:

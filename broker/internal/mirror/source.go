@@ -18,6 +18,7 @@ import (
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/internal/client/properties"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 )
 
@@ -87,6 +88,8 @@ type sourceTopic struct {
 	replicas   int
 	partitions []route
 	isrs       [][]kafka.NodeID
+	// isReadOnly is true if the source runs Moldau, and mirrors the topic itself.
+	isReadOnly bool
 }
 
 // route tells where to fetch a partition. Old sources have the zero topic ID and kafka.NoLeaderEpoch.
@@ -102,6 +105,7 @@ func (s *source) describe(ctx context.Context, topics []string) (*topology, erro
 	defer cancel()
 	req := kmsg.NewPtrMetadataRequest()
 	req.AllowAutoTopicCreation = false
+	req.UnknownTags.Set(extension.StoreTag, nil)
 	if topics != nil {
 		req.Topics = make([]kmsg.MetadataRequestTopic, len(topics))
 	}
@@ -133,6 +137,7 @@ func newSourceTopic(described *kmsg.MetadataResponseTopic) *sourceTopic {
 	t := &sourceTopic{
 		id: described.TopicID, err: kerr.ErrorForCode(described.ErrorCode),
 		partitions: make([]route, len(described.Partitions)), isrs: make([][]kafka.NodeID, len(described.Partitions)),
+		isReadOnly: extension.Has(&described.UnknownTags, extension.StoreTag),
 	}
 	for _, p := range described.Partitions {
 		if p.Partition < 0 || int(p.Partition) >= len(t.partitions) {
@@ -171,6 +176,15 @@ func (t *topology) checkCluster(m *metadata.Mirror) error {
 	}
 	return halt(mirrortag.OtherCluster, "the source was restored or replaced: its cluster ID is %s instead of %s",
 		t.clusterID, m.SourceClusterID)
+}
+
+// checkOrigin returns a halt if the mirror has accepted another cluster as its source, but the topic has not.
+func checkOrigin(m *metadata.Mirror, topic metadata.MirroredTopic) error {
+	if !m.FollowsFormerSource(topic) {
+		return nil
+	}
+	return halt(mirrortag.OtherCluster, "the source was restored or replaced, and the topic has not been compared "+
+		"with the cluster %s", m.SourceClusterID)
 }
 
 // locate sets the route and the in-sync replicas of a probe, or its error. sourceID is the ID of its topic.

@@ -40,7 +40,8 @@ type StatusArgs struct {
 	Mirror         string       `json:"mirror"`
 	// Others names topics that do not belong to the mirror.
 	Others []string `json:"others,omitempty"`
-	// If Transactions is true, the result includes PartitionStatus.Open and Commits, even for Stopped topics.
+	// If Transactions is true, the result includes PartitionStatus.Open and Commits, even for Stopped topics. It also
+	// includes ExceedsRetention.
 	Transactions bool `json:"transactions,omitempty"`
 }
 
@@ -57,6 +58,8 @@ type PartitionStatus struct {
 	mirrortag.Partition
 	// IsEmpty is true if the partition has never had a record.
 	IsEmpty bool `json:"empty,omitempty"`
+	// ExceedsRetention is true if the partition can lose records as soon as it is writable.
+	ExceedsRetention bool `json:"exceedsRetention,omitempty"`
 	// Unreplicated tells why the replicas may differ. It is set only while the log cannot change.
 	Unreplicated string                 `json:"unreplicated,omitempty"`
 	Open         []producerstate.Entry  `json:"open,omitempty"`
@@ -79,17 +82,19 @@ func (s *Service) localStatus(image *metadata.Image, args StatusArgs) BrokerStat
 		status.Sync, status.Obstacle, known = *m.syncStatus.Load(), m.obstacle.Load(), *m.partitions.Load()
 	}
 	add := func(topic *metadata.Topic, state metadata.MirroredTopic) {
+		details := lazyDetails(image, topic.Name)
 		var skipped map[int32]metadata.Skipped
 		if state.State.IsReadOnly() {
-			skipped = image.MirrorDetails(topic.Name).Skipped
+			skipped = details().Skipped
 		}
 		for r, epoch := range s.ledReplicas(topic) {
-			p := statusOf(r, epoch, state, known[r])
+			p := statusOf(r, epoch, state, known[r], details)
 			gaps := skipped[p.Partition.Partition]
 			p.Skipped, p.SkippedAtMs = gaps.Offsets, gaps.AtMs
 			if args.Transactions && !state.IsUntouched {
 				p.Open, p.Commits = r.Log().OpenTransactions(), r.Log().LastCommits()
 			}
+			p.ExceedsRetention = args.Transactions && state.State.IsReadOnly() && r.ExceedsRetention(time.Now())
 			status.Topics[topic.Name] = append(status.Topics[topic.Name], p)
 		}
 	}
@@ -109,6 +114,7 @@ func (s *Service) localStatus(image *metadata.Image, args StatusArgs) BrokerStat
 // statusOf returns the status of a replica. p may be nil.
 func statusOf(
 	r *replica.Replica, epoch kafka.LeaderEpoch, topic metadata.MirroredTopic, p *partition,
+	details func() metadata.MirrorDetails,
 ) (status PartitionStatus) {
 	isMirroring := topic.State == mirrortag.Mirroring
 	if topic.State.IsReadOnly() && !isMirroring {
@@ -124,6 +130,9 @@ func statusOf(
 	}
 	if p != nil && (!isMirroring || p.sinceMs == topic.SinceMs) {
 		p.describe(&status.Partition)
+	} else if topic.State.IsReadOnly() {
+		stored := details().Partitions[status.Partition.Partition]
+		status.Halt, status.Error = stored.Halt, stored.Error
 	}
 	if !isMirroring && status.Halt == "" {
 		status.Lag, status.Error = mirrortag.UnknownLag, status.Unreplicated

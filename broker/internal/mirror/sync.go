@@ -1,7 +1,6 @@
 package mirror
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -80,6 +79,16 @@ func hasWork(image *metadata.Image, mirror string) bool {
 		t := image.MirroredTopic(name)
 		if t.Mirror == mirror && t.State == mirrortag.Mirroring ||
 			image.StateAtDeletion(mirror, name) == mirrortag.Frozen {
+			return true
+		}
+	}
+	return false
+}
+
+// isStopping reports whether a mirror has a topic in the state Stopping.
+func isStopping(image *metadata.Image, mirror string) bool {
+	for _, t := range image.TopicsOfMirror(mirror) {
+		if t.State == mirrortag.Stopping {
 			return true
 		}
 	}
@@ -186,8 +195,14 @@ func (r *round) run(ctx context.Context, status *mirrortag.SyncStatus, awaited f
 		r.fullProblems = nil
 		clear(r.imported)
 	}
-	if err := cmp.Or(r.copyTopics(ctx), groupsErr); err != nil {
+	if err := r.copyTopics(ctx); err != nil {
 		return err
+	}
+	if !isStopping(r.service.image(), r.name) { // Such a topic gets no new partitions, and its report is still open.
+		status.ListedAtMs = start.UnixMilli()
+	}
+	if groupsErr != nil {
+		return groupsErr
 	}
 	r.copyACLs(ctx)
 	isComplete := true

@@ -84,6 +84,43 @@ func (r *round) copyTopics(ctx context.Context) error {
 	return r.commitTopics(ctx, r.withConfigs(ctx, image, followed, &r.fullProblems), &r.fullProblems)
 }
 
+// Uncopied implements mirrortag.Uncopied.
+func (s *Service) Uncopied(ctx context.Context, selection mirrortag.Selection) (all []mirrortag.Problem, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
+	defer cancel()
+	_, definition, err := s.lookUp(ctx, selection.Mirror)
+	if err != nil {
+		return nil, err
+	}
+	var l *link
+	if m := s.mirror(selection.Mirror); m != nil {
+		l = m.link.Load()
+	}
+	if l == nil {
+		return nil, unavailable(errors.New("the mirror has no connection to its source"))
+	}
+	r := &round{syncer: l.syncer, isStopped: definition.IsStopped}
+	if r.topology, err = l.source.describe(ctx, nil); err != nil {
+		return nil, invalid("Broker %d %v.", s.opts.NodeID, err)
+	}
+	image, selects := s.image(), selector(selection.Topics)
+	added, followed := r.classifyTopics(ctx, image)
+	for _, name := range added {
+		all = append(all, mirrortag.Problem{Topic: name, Message: "the source's topic " + name + " has no copy yet"})
+	}
+	for _, name := range followed {
+		if n, want := image.Topic(name).NumPartitions(), len(r.topology.topics[name].partitions); n < want {
+			all = append(all, mirrortag.Problem{
+				Topic: name, Message: fmt.Sprintf("%s has only %d of the source's %d partitions", name, n, want),
+			})
+		}
+	}
+	for _, p := range r.problems {
+		all = append(all, p.Problem)
+	}
+	return limitList(slices.DeleteFunc(all, func(p mirrortag.Problem) bool { return !selects(p.Topic) })), nil
+}
+
 // checkPatterns reports the topic patterns that match nothing. If all of them do, the mirror protects no data.
 func (r *round) checkPatterns() {
 	if !r.isFull || r.isStopped {
@@ -134,6 +171,7 @@ func (r *round) classifyTopics(ctx context.Context, image *metadata.Image) (adde
 		isOwn, former := state.Mirror == r.name, image.StateAtDeletion(r.name, name)
 		switch {
 		case isOwn && (state.State != mirrortag.Mirroring || source.isRecreated(state.SourceID)):
+		case isOwn && r.definition.FollowsFormerSource(state):
 		case former == mirrortag.Stopped, // This cluster has taken the topic over, and has then deleted it.
 			!isOwn && former != mirrortag.Frozen && (r.isStopped || !r.selectsTopic(name)):
 			if !r.service.belongsToOneCluster(name) {

@@ -161,7 +161,7 @@ func (w *worker) recordGaps(ctx context.Context, slots []*slot, probes []*probe)
 			continue
 		}
 		slots[i].mu.Lock()
-		if !slots[i].isStarting(p.end) && !slots[i].isHalted(mirrortag.Diverged) {
+		if !slots[i].isStarting(p.end) && !slots[i].staysDiverged(p) {
 			gap := metadata.Gap{Partition: p.tp.Partition, Start: p.end, End: p.sourceStart}
 			gaps[p.tp.Topic], skipping = append(gaps[p.tp.Topic], gap), append(skipping, p)
 		}

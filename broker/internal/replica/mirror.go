@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -141,6 +142,25 @@ func (r *Replica) FollowSourceStart(start kafka.Offset, epoch kafka.LeaderEpoch)
 		return nil
 	}
 	return r.AdvanceLogStart(epoch, min(start, r.deletionLimit()))
+}
+
+// ExceedsRetention reports whether retention.ms or retention.bytes would delete a segment if the partition were
+// writable. If in doubt, it reports true.
+func (r *Replica) ExceedsRetention(now time.Time) bool {
+	log := r.Log()
+	c, start := log.Config(), log.LogStartOffset()
+	if !c.Cleanup.Delete || start >= log.HighWatermark() {
+		return false
+	}
+	var size, timestampMs int64
+	var err error
+	if log.HasOffloaded() {
+		timestampMs, err = r.TimestampAt(start)
+	} else {
+		size, timestampMs, err = log.OldestSegment()
+	}
+	return c.RetentionBytes >= 0 && r.TotalSize()-size >= c.RetentionBytes ||
+		c.RetentionMs >= 0 && (err != nil || timestampMs < now.UnixMilli()-c.RetentionMs)
 }
 
 // deletionLimit returns the offset below which records may be deleted.

@@ -81,3 +81,17 @@ func (l *Log) LastCommits() []producerstate.Commit {
 	defer l.mu.Unlock()
 	return l.producers.LastCommits()
 }
+
+// OldestSegment returns the size of the first segment on disk that has records, and the Unix time in milliseconds from
+// which its retention counts. The log must not be empty.
+func (l *Log) OldestSegment() (size, timestampMs int64, _ error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.checkReadyLocked(); err != nil {
+		return 0, 0, err
+	}
+	list := l.segmentList()
+	s := list[max(floorSegmentIndex(list, l.LogStartOffset()), 0)]
+	timestampMs, err := retentionTimestamp(s)
+	return s.Size(), timestampMs, l.readError(err)
+}

@@ -101,6 +101,9 @@ func (f *mirrorsFailback) run(ctx context.Context, s *session, sel mirrortag.Sel
 		return err
 	}
 	return s.out.Write(failbackResult{plan, saver.durable}, func() error {
+		if len(sel.Topics) > 0 {
+			return s.writeLines("The selected topics follow the source of the mirror " + sel.Mirror + " now.")
+		}
 		return s.writeLines("The mirror " + sel.Mirror + " follows its source now.")
 	})
 }

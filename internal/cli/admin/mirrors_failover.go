@@ -26,7 +26,8 @@ the wait, the mirror keeps running.
 
 The source stays writable. The command checks it again at the end, and fails if a producer
 has written to it in the meantime. With --dry-run, the exit code is 0 only if a promotion
-could proceed now.`,
+could proceed now. It is 4 if the mirroring of a selected topic has already stopped, because
+that topic is not checked.`,
 		Example: `  moldau mirrors promote east --dry-run
   moldau mirrors promote east --topic orders --topic payments`,
 	}
@@ -34,6 +35,7 @@ could proceed now.`,
 	cmd.Flags().BoolVar(&req.DryRun, "dry-run", false, "show what the promotion would wait for, and keep mirroring")
 	cmd.Flags().BoolVar(&req.IgnoreConsumers, "ignore-consumers", false,
 		"do not wait for the source's consumers, which may then repeat records")
+	addKeepRecordsFlag(cmd, &req)
 	return t.onMirror(cmd, func(ctx context.Context, s *session, sel mirrortag.Selection) error {
 		req.Selection = sel
 		report, err := s.admin.PromoteMirror(ctx, req)
@@ -42,24 +44,57 @@ could proceed now.`,
 		}
 		if r := report.Readiness; r != nil && len(r.Blocked)+len(r.Waiting)+len(r.Consumers) > 0 {
 			err = cmdline.ErrReported
+		} else if r != nil && slices.ContainsFunc(report.Topics, hasStopped) {
+			err = cmdline.ErrIncomplete
 		}
 		return cmp.Or(s.out.Write(report, func() error { return s.writeLines(promotionLines(report)...) }), err)
 	})
 }
 
+func addKeepRecordsFlag(cmd *cobra.Command, req *admin.StopMirrorRequest) {
+	cmd.Flags().BoolVar(&req.KeepRecords, "keep-records", false,
+		"set retention.ms and retention.bytes of the topics to -1, so that no record expires")
+}
+
+func hasStopped(o mirrortag.Outcome) bool { return o.State.HasStopped() }
+
 func promotionLines(report *admin.MirrorReport) []string {
-	r, findings := report.Readiness, indented(append(report.TransactionFindings(), report.UnselectedFindings()...))
+	r := report.Readiness
+	findings := indented(slices.Concat(
+		report.DeletionFindings(), report.TransactionFindings(), report.UnselectedFindings()))
 	if r == nil {
 		title := stopTitle("Promoted", report)
 		return slices.Concat([]string{title}, findings, definitionLines(report))
 	}
 	obstacles := slices.Concat(problemLines("It would fail:", r.Blocked),
 		problemLines("It would wait:", slices.Concat(r.Waiting, r.Consumers)))
-	title := "A promotion would make " + reportSize(report) + " writable."
-	if len(obstacles) == 0 {
+	title := planTitle("promotion", report)
+	if slices.ContainsFunc(report.Topics, hasStopped) {
+		findings = append(findings, "  The stopped topics are not checked, and may lack records. See "+
+			"'moldau mirrors report "+report.Mirror+"', and select the others with --topic.")
+	} else if len(obstacles)+len(report.DeletionFindings()) == 0 {
 		title += " Nothing is missing in them."
 	}
-	return slices.Concat([]string{title}, findings, obstacles)
+	return slices.Concat([]string{title}, findings, retentionAdvice(report), obstacles)
+}
+
+// planTitle returns the first line of the dry run of a promotion or a failover.
+func planTitle(operation string, report *admin.MirrorReport) string {
+	topics := slices.DeleteFunc(slices.Clone(report.Topics), hasStopped)
+	title := "A " + operation + " would make " + reportSize(&admin.MirrorReport{Topics: topics}) + " writable."
+	if earlier := len(report.Topics) - len(topics); earlier > 0 {
+		title += " Mirroring has already stopped for " + human.Count(earlier, "topic") + "."
+	}
+	return title
+}
+
+// retentionAdvice tells how to keep the records that would expire, if there are any.
+func retentionAdvice(report *admin.MirrorReport) []string {
+	expires := func(o mirrortag.Outcome) bool { return o.ExceedsRetention && !hasStopped(o) }
+	if !slices.ContainsFunc(report.Topics, expires) {
+		return nil
+	}
+	return []string{"To keep the records that are beyond the retention, add --keep-records."}
 }
 
 func (t *commandGroup) newMirrorsFailover() *cobra.Command {
@@ -76,20 +111,23 @@ names examples, and its JSON form lists all partitions and transactions.`,
 		Example: `  moldau mirrors failover east --dry-run
   moldau mirrors failover east --yes`,
 	}
-	dryRun := cmd.Flags().Bool("dry-run", false, "show what may be missing, and keep mirroring")
+	var req admin.StopMirrorRequest
+	cmd.Flags().BoolVar(&req.DryRun, "dry-run", false, "show what may be missing, and keep mirroring")
+	addKeepRecordsFlag(cmd, &req)
 	confirm := cmdline.NewConfirmation(t.env, cmd)
 	return t.onMirror(cmd, func(ctx context.Context, s *session, sel mirrortag.Selection) error {
-		if *dryRun {
-			report, err := s.admin.FailoverMirror(ctx, admin.StopMirrorRequest{Selection: sel, DryRun: true})
+		req.Selection = sel
+		if req.DryRun {
+			report, err := s.admin.FailoverMirror(ctx, req)
 			if err != nil {
 				return err
 			}
-			return s.writeMirrorReport(report, failoverPlanTitle(report), nil)
+			return s.writeMirrorReport(report, planTitle("failover", report), retentionAdvice(report))
 		}
-		if err := s.confirmFailover(ctx, confirm, sel); err != nil {
+		if err := s.confirmFailover(ctx, confirm, req); err != nil {
 			return err
 		}
-		report, err := s.admin.FailoverMirror(ctx, admin.StopMirrorRequest{Selection: sel})
+		report, err := s.admin.FailoverMirror(ctx, req)
 		if err != nil {
 			return err
 		}
@@ -97,20 +135,20 @@ names examples, and its JSON form lists all partitions and transactions.`,
 	})
 }
 
-func failoverPlanTitle(report *admin.MirrorReport) string {
-	return "A failover would make " + reportSize(report) + " writable."
-}
-
 // confirmFailover shows the report only if the user is asked, because it could delay an automatic failover.
-func (s *session) confirmFailover(ctx context.Context, confirm *cmdline.Confirmation, sel mirrortag.Selection) error {
+func (s *session) confirmFailover(
+	ctx context.Context, confirm *cmdline.Confirmation, req admin.StopMirrorRequest,
+) error {
 	if confirm.WillPrompt() {
-		report, err := s.admin.FailoverMirror(ctx, admin.StopMirrorRequest{Selection: sel, DryRun: true})
+		req.DryRun = true
+		report, err := s.admin.FailoverMirror(ctx, req)
 		if err != nil {
 			return err
 		}
-		s.writeNotes(append([]string{failoverPlanTitle(report)}, indented(report.Findings(s.env.Now()))...))
+		s.writeNotes(slices.Concat([]string{planTitle("failover", report)},
+			indented(report.Findings(s.env.Now())), retentionAdvice(report)))
 	}
-	return confirm.Ask(ctx, "Stop the mirror %s, and give up the records that it has not copied?", sel.Mirror)
+	return confirm.Ask(ctx, "Stop the mirror %s, and give up the records that it has not copied?", req.Mirror)
 }
 
 func (t *commandGroup) newMirrorsReport() *cobra.Command {

@@ -170,7 +170,8 @@ func callMirror[Args, Result any](
 	ctx context.Context, cl *Client, method storetag.Method[Args, Result], args Args,
 ) (result Result, err error) {
 	var req kmsg.Request = method.NewRequest(args)
-	if slices.Contains([]string{mirrortag.Put.Name, mirrortag.Sync.Name, mirrortag.Compare.Name}, method.Name) {
+	switch method.Name {
+	case mirrortag.Put.Name, mirrortag.Sync.Name, mirrortag.Compare.Name, mirrortag.Uncopied.Name:
 		req = sourceCall{method.NewRequest(args)}
 	}
 	deadline := cl.opts.Now().Add(cl.opts.RequestTimeout)
@@ -250,11 +251,13 @@ func mirrorDeniedError(method string, args any) error {
 		if args.Spec == nil {
 			mirror = args.Mirror
 		}
+	case mirrortag.StopArgs:
+		mirror = args.Mirror
 	case mirrortag.Selection:
 		switch method {
 		case mirrortag.Report.Name:
 			operation, mirror = "describe", args.Mirror
-		case mirrortag.Sync.Name, mirrortag.Stop.Name:
+		case mirrortag.Sync.Name, mirrortag.Uncopied.Name:
 			mirror = args.Mirror
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/human"
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/base/verdict"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka/acl"
@@ -88,6 +89,8 @@ func (c *DrillCheck) warnf(format string, args ...any) {
 type drill struct {
 	client *Client
 	mirror *mirrortag.Mirror
+	// selection is the one that the caller has passed.
+	selection mirrortag.Selection
 	// topics names the topics that are being mirrored.
 	topics []string
 	// schemaIDs maps a subject to the schema IDs with which the sampled keys or values seem to start.
@@ -100,7 +103,7 @@ type drill struct {
 func (cl *Client) DrillMirror(ctx context.Context, sel mirrortag.Selection) (checks []DrillCheck, err error) {
 	defer convertError(&err)
 	defer cl.progressDone()
-	d := &drill{client: cl, schemaIDs: map[string]map[int32]bool{}}
+	d := &drill{client: cl, selection: sel, schemaIDs: map[string]map[int32]bool{}}
 	if d.mirror, err = cl.DescribeMirror(ctx, mirrortag.DescribeArgs{Selection: sel}); err != nil {
 		return nil, err
 	}
@@ -226,7 +229,30 @@ func (d *drill) checkSource(ctx context.Context, c *DrillCheck) error {
 		}
 	}
 	c.Summary = "no divergence in " + human.Count(len(differences), "topic")
+	if err != nil {
+		return err
+	}
+	uncopied, err := d.findUncopied(ctx)
+	for _, p := range uncopied {
+		c.failf("%s", p.Message)
+	}
 	return err
+}
+
+// findUncopied returns the topics and partitions of the source that have no copy. With the default sync interval, those
+// that have just been created get theirs within the wait.
+func (d *drill) findUncopied(ctx context.Context) ([]mirrortag.Problem, error) {
+	first, err := callMirror(ctx, d.client, mirrortag.Uncopied, d.selection)
+	if err != nil || len(first) == 0 {
+		return nil, err
+	}
+	if err := pause.For(ctx, 2*time.Second); err != nil {
+		return nil, err
+	}
+	second, err := callMirror(ctx, d.client, mirrortag.Uncopied, d.selection)
+	return slices.DeleteFunc(second, func(p mirrortag.Problem) bool {
+		return !slices.ContainsFunc(first, func(earlier mirrortag.Problem) bool { return earlier.Topic == p.Topic })
+	}), err
 }
 
 func (d *drill) checkReplicas(ctx context.Context, c *DrillCheck) error {

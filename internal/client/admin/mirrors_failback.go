@@ -79,6 +79,8 @@ func (cl *Client) PlanFailback(ctx context.Context, req FailbackRequest) (_ *Fai
 	plan.addTopics(m, differences)
 	if len(req.Topics) == 0 {
 		cl.warnOfOmittedTopics(ctx, m, differences)
+	} else {
+		cl.warnOfOtherHalts(m, req.Topics)
 	}
 	cl.warnOfRefills(plan.Topics)
 	if err := checkNoConsumers(plan.Topics); err != nil {
@@ -121,6 +123,18 @@ func (cl *Client) warnOfOmittedTopics(ctx context.Context, m *mirrortag.Mirror, 
 	if len(omitted) > 0 {
 		cl.warnf("these topics stay as they are, because the source lacks them or another mirror copies them: %s",
 			someOf(sorts.SortedKeys(omitted)))
+	}
+}
+
+func (cl *Client) warnOfOtherHalts(m *mirrortag.Mirror, selected []string) {
+	var names []string
+	for _, t := range m.Topics {
+		if slices.ContainsFunc(t.Partitions, isHalted) && !slices.Contains(selected, t.Name) {
+			names = append(names, t.Name)
+		}
+	}
+	if len(names) > 0 {
+		cl.warnf("these topics stay halted, because they are not selected: %s", someOf(names))
 	}
 }
 

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -48,7 +49,8 @@ func (r *MirrorReport) NumPartitions() (n int) {
 // Findings returns sentences about everything that may be missing. Their number and length do not grow with the number
 // of partitions.
 func (r *MirrorReport) Findings(now time.Time) []string {
-	findings := slices.Concat(r.recordFindings(now), r.offsetFindings(now), r.TransactionFindings())
+	findings := slices.Concat(r.recordFindings(now), r.DeletionFindings(), r.offsetFindings(now),
+		r.TransactionFindings())
 	for _, p := range FirstMirrorProblems(r.Problems) {
 		findings = append(findings, "Not copied: "+strings.TrimSuffix(p.Message, ".")+".")
 	}
@@ -84,8 +86,13 @@ func (r *MirrorReport) recordFindings(now time.Time) (findings []string) {
 	}
 	var missing int64
 	var completeAt []int64
-	var behind, undated, skipped, halted []string
+	var behind, undated, unlisted, halted []string
 	for _, o := range r.Topics {
+		// A topic or a partition that the source has added later has no copy. Older brokers set only SyncedAtMs.
+		listedAtMs := cmp.Or(o.ListedAtMs, o.SyncedAtMs)
+		if listedAtMs == 0 {
+			unlisted = append(unlisted, o.Topic)
+		}
 		for _, p := range o.Partitions {
 			name := partitionName(o.Topic, p.Partition)
 			if p.End != mirrortag.Unknown && p.SourceEnd > p.End {
@@ -93,12 +100,9 @@ func (r *MirrorReport) recordFindings(now time.Time) (findings []string) {
 				behind = append(behind, fmt.Sprintf("%s from offset %d", name, p.End))
 			}
 			if p.CompleteAtMs > 0 {
-				completeAt = append(completeAt, p.CompleteAtMs)
+				completeAt = append(completeAt, min(p.CompleteAtMs, cmp.Or(listedAtMs, p.CompleteAtMs)))
 			} else {
 				undated = append(undated, name)
-			}
-			if p.Skipped > 0 {
-				skipped = append(skipped, fmt.Sprintf("%d in %s", p.Skipped, name))
 			}
 			if p.Halt != "" {
 				halted = append(halted, fmt.Sprintf("%s (%s)", name, p.Halt))
@@ -114,8 +118,28 @@ func (r *MirrorReport) recordFindings(now time.Time) (findings []string) {
 			timeAndAge(slices.Min(completeAt), now)))
 	}
 	findings = appendFinding(findings, "Records of any age may be missing in %s.", undated)
-	findings = appendFinding(findings, "The source deleted records before they were copied: %s.", skipped)
+	findings = appendFinding(findings, "It is unknown whether the source has added topics, or partitions to %s.",
+		unlisted)
 	return appendFinding(findings, "Halted partitions, which differ from the source: %s.", halted)
+}
+
+// DeletionFindings returns the sentences of Findings about the records that the source has deleted too early, and about
+// those that expire when the mirroring stops.
+func (r *MirrorReport) DeletionFindings() []string {
+	var skipped, expiring []string
+	for _, o := range r.Topics {
+		if o.ExceedsRetention {
+			expiring = append(expiring, o.Topic)
+		}
+		for _, p := range o.Partitions {
+			if p.Skipped > 0 {
+				skipped = append(skipped, fmt.Sprintf("%d in %s", p.Skipped, partitionName(o.Topic, p.Partition)))
+			}
+		}
+	}
+	findings := appendFinding(nil, "The source deleted records before they were copied: %s.", skipped)
+	return appendFinding(findings, "The retention deletes old records as soon as these topics are writable: %s.",
+		expiring)
 }
 
 func (r *MirrorReport) offsetFindings(now time.Time) (findings []string) {

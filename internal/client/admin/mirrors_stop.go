@@ -22,6 +22,8 @@ type StopMirrorRequest struct {
 	DryRun bool
 	// IgnoreConsumers lets a promotion proceed while groups still consume the topics in the source.
 	IgnoreConsumers bool
+	// KeepRecords is as in mirrortag.StopArgs.
+	KeepRecords bool
 }
 
 // failoverStatusTimeout limits how long the status of the mirror can delay a failover.
@@ -68,14 +70,21 @@ func stoppedTopics(m *mirrortag.Mirror) (names []string) {
 
 func (cl *Client) stopMirror(ctx context.Context, req StopMirrorRequest) (*MirrorReport, error) {
 	if !req.DryRun {
-		if _, err := callMirror(ctx, cl, mirrortag.Stop, req.Selection); err != nil {
+		args := mirrortag.StopArgs{Selection: req.Selection, KeepRecords: req.KeepRecords}
+		if _, err := callMirror(ctx, cl, mirrortag.Stop, args); err != nil {
 			return nil, err
 		}
 		if err := cl.awaitMirrorState(ctx, req.Selection, mirrortag.Stopped); err != nil {
 			return nil, withHint(err, "the brokers continue to make the topics writable; repeat the command to wait")
 		}
 	}
-	return cl.ReportMirror(ctx, req.Selection)
+	report, err := cl.ReportMirror(ctx, req.Selection)
+	if err == nil && req.DryRun && req.KeepRecords {
+		for i, o := range report.Topics {
+			report.Topics[i].ExceedsRetention = o.ExceedsRetention && o.State.HasStopped()
+		}
+	}
+	return report, err
 }
 
 // PromoteMirror waits until the source is idle and everything has been copied, and then makes the topics writable. If
@@ -114,9 +123,7 @@ func (cl *Client) PromoteMirror(ctx context.Context, req StopMirrorRequest) (_ *
 // needsSync reports whether the mirror can still copy something for the selected topics.
 func needsSync(m *mirrortag.Mirror, sel mirrortag.Selection) bool {
 	return len(sel.Topics) == 0 && !m.IsStopped || len(m.Topics) < len(sel.Topics) ||
-		slices.ContainsFunc(m.Topics, func(t mirrortag.Topic) bool {
-			return t.State != mirrortag.Stopped && t.State != mirrortag.Stopping
-		})
+		slices.ContainsFunc(m.Topics, func(t mirrortag.Topic) bool { return !t.State.HasStopped() })
 }
 
 // awaitReadiness waits until a promotion would lose nothing. In a dry run, it returns the first result.

@@ -67,7 +67,7 @@ func (m *Mirror) Promote() {
 // FailOver stops the mirror, and waits until its topics are writable.
 func (m *Mirror) FailOver() {
 	m.t.Helper()
-	call(m, mirrortag.Stop, m.all)
+	call(m, mirrortag.Stop, mirrortag.StopArgs{Selection: m.all})
 	m.awaitState(mirrortag.Stopped)
 }
 

@@ -39,6 +39,7 @@ func (h *Handlers) Calls() []cluster.StoreCall {
 		auditedCall(h, mirrortag.Resume, s.Resume, describeResume),
 		cluster.HandleStoreCall(mirrortag.Describe, h.describe),
 		cluster.HandleStoreCall(mirrortag.Sync, h.sync),
+		cluster.HandleStoreCall(mirrortag.Uncopied, h.uncopied),
 		cluster.HandleStoreCall(mirrortag.Stop, h.stop),
 		cluster.HandleStoreCall(mirrortag.Report, h.report),
 		cluster.HandleStoreCall(mirrortag.Compare, h.compare),
@@ -78,6 +79,16 @@ func describeSelection(s mirrortag.Selection) (details []string) {
 	}
 	for _, topic := range slices.Compact(sorts.Sorted(slices.Values(s.Topics))) {
 		details = append(details, fmt.Sprintf("topic %s of mirror %s", topic, s.Mirror))
+	}
+	return details
+}
+
+func describeStop(args mirrortag.StopArgs) []string {
+	details := describeSelection(args.Selection)
+	if args.KeepRecords {
+		for i := range details {
+			details[i] += ", with unlimited retention"
+		}
 	}
 	return details
 }
@@ -210,13 +221,22 @@ func (h *Handlers) sync(
 	return r, err
 }
 
-func (h *Handlers) stop(ctx context.Context, rc *request.Context, args mirrortag.Selection) (_ struct{}, err error) {
+func (h *Handlers) uncopied(
+	ctx context.Context, rc *request.Context, args mirrortag.Selection,
+) (all []mirrortag.Problem, err error) {
+	if err = h.authorize(rc, kmsg.ACLOperationAlter, args.Mirror); err == nil {
+		rc.Wait(func() { all, err = h.Mirrors.Uncopied(ctx, args) })
+	}
+	return all, err
+}
+
+func (h *Handlers) stop(ctx context.Context, rc *request.Context, args mirrortag.StopArgs) (_ struct{}, err error) {
 	if err = h.authorize(rc, kmsg.ACLOperationAlter, args.Mirror); err == nil {
 		rc.Wait(func() { _, err = h.Mirrors.Stop(ctx, args) })
 		// A call with an unknown topic has no effect, whatever its error says.
 		image := h.Image()
 		if err == nil || !slices.ContainsFunc(args.Topics, func(name string) bool { return image.Topic(name) == nil }) {
-			h.Audit(rc, mirrortag.Stop.Name, describeSelection(args), err)
+			h.Audit(rc, mirrortag.Stop.Name, describeStop(args), err)
 		}
 	}
 	return struct{}{}, err

@@ -41,7 +41,7 @@ func (c *Core) changeMirror(now time.Time, req *kmsg.AllocateProducerIDsRequest,
 			records, next = append(records, more...), next.withRecords(more...)
 		}
 	}
-	more, err := c.changeMirrorDefinition(change)
+	more, err := c.changeMirrorDefinition(now, change)
 	collect("", more, err)
 	if change.ACLs != nil {
 		result.ACLChanges = c.describeACLChanges(more)
@@ -59,7 +59,7 @@ func (c *Core) changeMirror(now time.Time, req *kmsg.AllocateProducerIDsRequest,
 }
 
 // changeMirrorDefinition returns the records for all of a change except its topics.
-func (c *Core) changeMirrorDefinition(change *metadata.MirrorChange) ([]metadata.Record, error) {
+func (c *Core) changeMirrorDefinition(now time.Time, change *metadata.MirrorChange) ([]metadata.Record, error) {
 	name := change.Mirror
 	mirror, err := c.image.Mirror(name)
 	switch {
@@ -71,12 +71,8 @@ func (c *Core) changeMirrorDefinition(change *metadata.MirrorChange) ([]metadata
 		return append(c.separateProducerIDs(), c.image.MirrorRecords(name, change.Put)...), nil
 	case err != nil:
 		return nil, err
-	case change.Restart:
-		return append(c.releaseDeletedTopics(name), c.image.MirrorRecords(name, change.Put)...), nil
 	case change.Put != nil:
-		next := *change.Put
-		next.IsStopped = mirror.IsStopped
-		return c.image.MirrorRecords(name, &next), nil
+		return c.replaceMirror(now, mirror, change)
 	case change.Stop && !mirror.IsStopped:
 		mirror.IsStopped = true
 		return c.image.MirrorRecords(name, mirror), nil
@@ -89,6 +85,29 @@ func (c *Core) changeMirrorDefinition(change *metadata.MirrorChange) ([]metadata
 		return c.replaceMirroredACLs(name, change.ACLs)
 	}
 	return nil, nil
+}
+
+// replaceMirror returns the records for the Put of an existing mirror. If the source is another cluster, the topics
+// that are being mirrored halt until they have been compared with it.
+func (c *Core) replaceMirror(
+	now time.Time, old *metadata.Mirror, change *metadata.MirrorChange,
+) (records []metadata.Record, _ error) {
+	next := *change.Put
+	next.IsStopped, next.SourceChangedMs = old.IsStopped && !change.Restart, old.SourceChangedMs
+	if next.SourceClusterID != old.SourceClusterID {
+		next.SourceChangedMs = max(now.UnixMilli(), old.SourceChangedMs)
+		for topic, t := range c.image.TopicsOfMirror(change.Mirror) {
+			if t.State == mirrortag.Truncating { // It would follow the new source without a comparison.
+				return nil, kafka.Errorf(kerr.RequestTimedOut,
+					"The source cannot change while the topic %s is truncating. Start all its replicas.", topic.Name)
+			}
+			next.SourceChangedMs = max(next.SourceChangedMs, t.SinceMs)
+		}
+	}
+	if change.Restart {
+		records = c.releaseDeletedTopics(change.Mirror)
+	}
+	return append(records, c.image.MirrorRecords(change.Mirror, &next)...), nil
 }
 
 // separateProducerIDs moves the cluster's producer IDs to a range that no source is likely to use, unless that has been
@@ -200,7 +219,7 @@ func (c *Core) changeMirroredTopic(
 	topic, old := c.image.Topic(name), c.image.MirroredTopic(name)
 	next := metadata.MirroredTopic{
 		Mirror: mirror.Spec.Name, TopicID: change.SeenID.String(), SourceID: cmp.Or(change.SourceID, old.SourceID),
-		State: change.State, SinceMs: max(now.UnixMilli(), old.SinceMs+1),
+		State: change.State, SinceMs: max(now.UnixMilli(), old.SinceMs+1, mirror.SourceChangedMs+1),
 		RewindsGroups: change.RewindsGroups || old.State == mirrortag.Truncating && old.RewindsGroups,
 	}
 	switch current := c.image.NewMirroredTopicChange(name, ""); {
@@ -247,20 +266,37 @@ func (c *Core) changeMirroredTopic(
 // lastingMirrorDetails returns the details that outlast a change of a topic's state, or nil if there are none.
 func (c *Core) lastingMirrorDetails(topic string) *metadata.MirrorDetails {
 	d := c.image.MirrorDetails(topic)
-	if len(d.KeptOffsets)+len(d.Skipped) == 0 || c.image.MirroredTopic(topic).State == "" {
+	if len(d.KeptOffsets)+len(d.Skipped)+len(d.Partitions) == 0 || c.image.MirroredTopic(topic).State == "" {
 		return nil
 	}
-	return &metadata.MirrorDetails{KeptOffsets: d.KeptOffsets, Skipped: d.Skipped}
+	return &metadata.MirrorDetails{KeptOffsets: d.KeptOffsets, Skipped: d.Skipped, Partitions: d.Partitions}
 }
 
-// updateMirrorDetails returns the records for the Gaps and HasRestoredOffsets of a change.
+// updateMirrorDetails returns the records for the Gaps, Partitions, HasRestoredOffsets and new partitions of a change.
 func (c *Core) updateMirrorDetails(
 	now time.Time, state metadata.MirroredTopic, change *metadata.MirroredTopicChange,
 ) []metadata.Record {
-	if len(change.Gaps) == 0 && !change.HasRestoredOffsets {
+	topic := c.image.Topic(change.Name)
+	if topic == nil || len(change.Gaps)+len(change.Partitions) == 0 && !change.HasRestoredOffsets &&
+		len(change.SourceEpochs) <= topic.NumPartitions() {
 		return nil
 	}
 	d := c.image.MirrorDetails(change.Name)
+	if d.Partitions == nil {
+		d.Partitions = map[int32]metadata.MirroredPartition{}
+	}
+	for _, p := range change.Partitions {
+		if current := topic.Partition(p.Partition); current != nil && current.LeaderEpoch == p.LeaderEpoch {
+			d.Partitions[p.Partition] = p.MirroredPartition
+		}
+	}
+	// All records of a new partition were written while the topic was mirrored.
+	for id := topic.NumPartitions(); id < len(change.SourceEpochs); id++ {
+		d.Partitions[int32(id)] = metadata.MirroredPartition{HasBegun: true}
+	}
+	maps.DeleteFunc(d.Partitions, func(_ int32, p metadata.MirroredPartition) bool {
+		return p == metadata.MirroredPartition{}
+	})
 	if change.HasRestoredOffsets {
 		d.KeptOffsets = nil
 	}

@@ -29,10 +29,13 @@ var (
 	// Sync copies the topics, settings, ACLs and group offsets now, and reports whether a promotion would lose
 	// anything. It takes from one to about ten seconds, and needs the permission ALTER on the mirror.
 	Sync = storetag.Method[Selection, Readiness]{Name: "mirror-sync"}
+	// Uncopied returns a Problem for each topic that the mirror selects in the source's current list, and that lacks
+	// its copy or a partition here. It changes nothing, and needs the permission ALTER on the mirror.
+	Uncopied = storetag.Method[Selection, []Problem]{Name: "mirror-uncopied"}
 	// Stop ends the mirroring of topics without contacting the source. The topics are Stopping when it returns, and the
 	// brokers make them Stopped. If no topic is selected, the mirror also stops adding topics. Stop needs the
 	// permission ALTER on the mirror.
-	Stop = storetag.Method[Selection, struct{}]{Name: "mirror-stop"}
+	Stop = storetag.Method[StopArgs, struct{}]{Name: "mirror-stop"}
 	// Report returns the Outcome of each Stopped topic, and for any other topic the Outcome that Stop would have now.
 	// The permissions are those of Describe.
 	Report = storetag.Method[Selection, []Outcome]{Name: "mirror-report"}
@@ -54,7 +57,8 @@ type PutArgs struct {
 	Create bool `json:"create,omitempty"`
 	// Restart makes a mirror add topics again after Stop.
 	Restart bool `json:"restart,omitempty"`
-	// AcceptOtherCluster accepts a source whose cluster ID has changed.
+	// AcceptOtherCluster accepts a source whose cluster ID has changed. The topics that are being mirrored stay
+	// halted until Resume.
 	AcceptOtherCluster bool `json:"acceptOtherCluster,omitempty"`
 	ValidateOnly       bool `json:"validateOnly,omitempty"`
 }
@@ -63,6 +67,13 @@ type PutArgs struct {
 type Selection struct {
 	Mirror string   `json:"mirror"`
 	Topics []string `json:"topics,omitempty"`
+}
+
+// StopArgs are the arguments of Stop.
+type StopArgs struct {
+	Selection
+	// KeepRecords sets retention.ms and retention.bytes to -1 in the topics that the call stops.
+	KeepRecords bool `json:"keepRecords,omitempty"`
 }
 
 // DescribeArgs are the arguments of Describe. An empty Mirror selects all mirrors.

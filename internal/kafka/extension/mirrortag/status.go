@@ -30,6 +30,9 @@ const (
 // IsReadOnly reports whether a topic in this state refuses producers. A topic of no mirror has the empty state.
 func (s State) IsReadOnly() bool { return s != "" && s != Stopped }
 
+// HasStopped reports whether a promotion or a failover has ended the copying.
+func (s State) HasStopped() bool { return s == Stopping || s == Stopped }
+
 // Mirror is the status of a mirror.
 type Mirror struct {
 	// Spec has Hidden in place of its secrets.
@@ -65,6 +68,9 @@ func (l Lag) Add(other Lag) Lag {
 
 // SyncStatus describes the copying of everything but records. It is kept in the memory of one broker.
 type SyncStatus struct {
+	// ListedAtMs is the Unix time of the last list of the source's topics and partitions that the mirror has applied,
+	// or 0 if it is unknown.
+	ListedAtMs int64 `json:"listedAtMs,omitempty"`
 	// SyncedAtMs is the Unix time at which the copied group offsets were read from the source, or 0 if it is unknown.
 	SyncedAtMs int64 `json:"syncedAtMs,omitempty"`
 	// Groups is the number of groups whose offsets were copied then.
@@ -158,7 +164,8 @@ const (
 
 // Hint tells the operator how to continue.
 func (h Halt) Hint(mirror, topic string) string {
-	keep := "'moldau mirrors failover " + mirror + " --topic " + topic + "' keeps this copy and makes it writable"
+	keep := "'moldau mirrors failover " + mirror + " --topic " + topic +
+		" --keep-records' keeps this copy and makes it writable"
 	if h == Deleted {
 		return "'moldau topics delete " + topic + "' deletes this copy too, and " + keep
 	}
@@ -185,7 +192,10 @@ type Outcome struct {
 	State State `json:"state"`
 	// Partitions has the ends of the mirrored records, before any abort markers.
 	Partitions []Partition `json:"partitions"`
-	// SyncedAtMs and OffsetsAhead are those of SyncStatus.
+	// ExceedsRetention is true if the topic has records that its retention can delete as soon as it is writable.
+	ExceedsRetention bool `json:"exceedsRetention,omitempty"`
+	// ListedAtMs, SyncedAtMs and OffsetsAhead are those of SyncStatus.
+	ListedAtMs   int64 `json:"listedAtMs,omitempty"`
 	SyncedAtMs   int64 `json:"syncedAtMs,omitempty"`
 	OffsetsAhead bool  `json:"offsetsAhead,omitempty"`
 	// Aborted lists the transactions that were open.
@@ -213,8 +223,8 @@ type Difference struct {
 	SinceMs int64 `json:"sinceMs,omitempty"`
 	// SourceID is the ID of the source's topic.
 	SourceID string `json:"sourceId"`
-	// IsOriginal is true if the local topic is writable and has records, and the source's topic has not failed over
-	// from it. The failback was then probably started in the wrong cluster.
+	// IsOriginal is true if the local topic is writable, and the source's topic is read-only or has not failed over
+	// from the local records. The failback was then probably started in the wrong cluster.
 	IsOriginal bool `json:"original,omitempty"`
 	// Recopy, if not empty, tells why Resume deletes the local topic and copies it from its start.
 	Recopy string `json:"recopy,omitempty"`
