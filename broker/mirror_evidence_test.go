@@ -490,6 +490,7 @@ func TestDrillAndFailoverAccountForNewTopicsAndPartitions(t *testing.T) {
 	spec.SyncIntervalMs = time.Minute.Milliseconds()
 	must.OK(t, standby.admin.PutMirror(t.Context(), mirrortag.PutArgs{Spec: *spec, Create: true}))
 	standby.awaitEnd("a", 0)
+	must.Eventually(t, "the first sync ends", func() bool { return standby.status().Sync.SyncedAtMs > 0 })
 	added := time.Now()
 	must.Get(source.kadm.CreatePartitions(t.Context(), 1, "a"))(t)
 	source.CreateTopic("b", 1)
@@ -499,7 +500,7 @@ func TestDrillAndFailoverAccountForNewTopicsAndPartitions(t *testing.T) {
 		t.Skip("the test has taken longer than the sync interval")
 	}
 	want := []string{"the source's topic b has no copy yet", "a has only 1 of the source's 2 partitions"}
-	if got := checks[2].Failures; !slices.Equal(got, want) {
+	if got := checks[1].Failures; !slices.Equal(got, want) {
 		t.Errorf("got the failures %q, want %q", got, want)
 	}
 	since := "received after " + human.Timestamp(report.Topics[0].ListedAtMs)

@@ -203,7 +203,7 @@ func MirrorSyncProblems(m *mirrortag.Mirror, now time.Time) (problems []string) 
 	return problems
 }
 
-func (d *drill) checkSync(_ context.Context, c *DrillCheck) error {
+func (d *drill) checkSync(ctx context.Context, c *DrillCheck) error {
 	age := max(d.client.opts.Now().Sub(time.UnixMilli(d.mirror.Sync.SyncedAtMs)), 0)
 	c.Summary = "topics, settings and group offsets were copied " + human.Duration(age.Round(time.Second)) + " ago"
 	if names := unselectedNames(d.mirror.Sync.Unselected); len(names) > 0 {
@@ -216,21 +216,8 @@ func (d *drill) checkSync(_ context.Context, c *DrillCheck) error {
 	if d.mirror.Sync.OffsetsAhead {
 		c.warnf("the group offsets are ahead of the records")
 	}
-	return nil
-}
-
-func (d *drill) checkSource(ctx context.Context, c *DrillCheck) error {
-	differences, err := d.client.compareCopies(ctx, d.mirror)
-	for _, difference := range differences {
-		if v := difference.Verdict; v.Result == verdict.Disproven {
-			c.failf("%s", v.Reason)
-		} else if !v.IsProven() {
-			c.unknownf("%s", unprovenReason(&difference))
-		}
-	}
-	c.Summary = "no divergence in " + human.Count(len(differences), "topic")
-	if err != nil {
-		return err
+	if len(c.Failures) > 0 {
+		return nil
 	}
 	uncopied, err := d.findUncopied(ctx)
 	for _, p := range uncopied {
@@ -253,6 +240,19 @@ func (d *drill) findUncopied(ctx context.Context) ([]mirrortag.Problem, error) {
 	return slices.DeleteFunc(second, func(p mirrortag.Problem) bool {
 		return !slices.ContainsFunc(first, func(earlier mirrortag.Problem) bool { return earlier.Topic == p.Topic })
 	}), err
+}
+
+func (d *drill) checkSource(ctx context.Context, c *DrillCheck) error {
+	differences, err := d.client.compareCopies(ctx, d.mirror)
+	for _, difference := range differences {
+		if v := difference.Verdict; v.Result == verdict.Disproven {
+			c.failf("%s", v.Reason)
+		} else if !v.IsProven() {
+			c.unknownf("%s", unprovenReason(&difference))
+		}
+	}
+	c.Summary = "no divergence in " + human.Count(len(differences), "topic")
+	return err
 }
 
 func (d *drill) checkReplicas(ctx context.Context, c *DrillCheck) error {
