@@ -66,8 +66,11 @@ func (p *pair) planFaults(clusters []*cluster) (plan map[*cluster][]fault, losin
 	return plan, losing
 }
 
+// consumersWait is how long a failback waits for consumers before it tells the operator to stop them.
+const consumersWait = 30 * time.Second
+
 // duringFaults injects a round of faults into the clusters, and meanwhile repeats an operation until it succeeds. That
-// must happen within recoveryBound after the last fault.
+// must happen within recoveryBound after the last fault, apart from one wait for running consumers.
 func (p *pair) duringFaults(name string, operation func(context.Context) error, clusters ...*cluster) {
 	p.standby.must(nil)
 	plan, losing := p.planFaults(clusters)
@@ -83,7 +86,7 @@ func (p *pair) duringFaults(name string, operation func(context.Context) error, 
 	defer cancel()
 	p.standby.running.Go(func() {
 		injections.Wait()
-		pause(ctx, recoveryBound)
+		pause(ctx, recoveryBound+consumersWait)
 		cancel()
 	})
 	time.Sleep(p.UpTo(sessionTimeout))
