@@ -107,9 +107,11 @@ func (j *lateJournal) FlushJournal(ctx context.Context, r *replica.Replica, end 
 	return j.backups.FlushJournal(ctx, r, end)
 }
 
-func (j *lateJournal) ReplayJournal(ctx context.Context, r *replica.Replica, epoch kafka.LeaderEpoch) error {
+func (j *lateJournal) ReplayJournal(
+	ctx context.Context, r *replica.Replica, epoch kafka.LeaderEpoch,
+) ([]kafka.ProducerID, error) {
 	if err := j.await(ctx); err != nil {
-		return err
+		return nil, err
 	}
 	return j.backups.ReplayJournal(ctx, r, epoch)
 }

@@ -558,6 +558,7 @@ func TestPartitionWithoutReplicasIsRecoveredFromTheJournal(t *testing.T) {
 		checkContiguous(t, topic, n.consume(topic, 7), 7)
 	}
 	n.produce("payments", 0, 1)
+	endTransaction(t, producer, kgo.TryAbort)
 	if got := readCommitted(t, n.client, "payments"); len(got) != 3 {
 		t.Errorf("got %d committed records, want 3", len(got))
 	}

@@ -102,11 +102,24 @@ func (s *Service) replayPass(ctx context.Context, objects []objstore.Object, ope
 }
 
 // ReplayJournal implements tiering.Journal.
-func (s *Service) ReplayJournal(ctx context.Context, r *replica.Replica, epoch kafka.LeaderEpoch) error {
-	state := s.opts.Replicas.Image().Restore()
-	if state.Stage != metadata.RestoreHasTopics {
-		return s.recoverLostPartition(ctx, r, epoch)
+func (s *Service) ReplayJournal(
+	ctx context.Context, r *replica.Replica, epoch kafka.LeaderEpoch,
+) ([]kafka.ProducerID, error) {
+	image, tp := s.opts.Replicas.Image(), r.TopicPartition()
+	if image.Restore().Stage == metadata.RestoreHasTopics {
+		return nil, s.replayAfterPoint(ctx, r, epoch, image.Restore())
 	}
+	completeAt, err := s.recoverLostPartition(ctx, r, epoch)
+	if err != nil || image.MirroredTopic(tp.Topic).State.IsReadOnly() {
+		return nil, err
+	}
+	return s.opts.Transactions.StillRunning(ctx, tp, r.Log().OpenTransactions(), completeAt)
+}
+
+// replayAfterPoint appends the batches that follow the restore point to the log of a restored partition.
+func (s *Service) replayAfterPoint(
+	ctx context.Context, r *replica.Replica, epoch kafka.LeaderEpoch, state metadata.Restore,
+) error {
 	if state.JournalUntilMs == 0 {
 		return nil
 	}

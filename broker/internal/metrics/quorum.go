@@ -69,7 +69,7 @@ type topicCounts struct {
 func countPartitions(topic *metadata.Topic) topicCounts {
 	c := topicCounts{topic: topic}
 	for _, p := range topic.Partitions() {
-		if p.Leader == kafka.NoNode {
+		if p.Leader == kafka.NoNode || p.LeaderRecoveryState == metadata.LeaderRecovering {
 			c.offline++
 		}
 		if !p.HasPreferredLeader() {

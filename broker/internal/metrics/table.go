@@ -1304,13 +1304,14 @@ var metrics = [numMetrics]metric{
 		"Offsets between the committed offset and the start of the log, which the group will skip. Absent if there "+
 			"are none."),
 
-	activeControllerCount:  kafkaController("ActiveControllerCount", "1 on the active controller, else 0."),
-	activeBrokerCount:      kafkaController("ActiveBrokerCount", "Registered brokers that are not fenced."),
-	fencedBrokerCount:      kafkaController("FencedBrokerCount", "Registered brokers that are fenced."),
-	globalTopicCount:       kafkaController("GlobalTopicCount", "Topics of the cluster."),
-	globalPartitionCount:   kafkaController("GlobalPartitionCount", "Partitions of the cluster."),
-	offlinePartitionsCount: kafkaController("OfflinePartitionsCount", "Partitions of the cluster without a leader."),
-	balancerMoves:          {"moldau_balancer_moves", nil, gauge, "Moves of the balancer that are in progress."},
+	activeControllerCount: kafkaController("ActiveControllerCount", "1 on the active controller, else 0."),
+	activeBrokerCount:     kafkaController("ActiveBrokerCount", "Registered brokers that are not fenced."),
+	fencedBrokerCount:     kafkaController("FencedBrokerCount", "Registered brokers that are fenced."),
+	globalTopicCount:      kafkaController("GlobalTopicCount", "Topics of the cluster."),
+	globalPartitionCount:  kafkaController("GlobalPartitionCount", "Partitions of the cluster."),
+	offlinePartitionsCount: kafkaController("OfflinePartitionsCount",
+		"Partitions of the cluster without a leader, or whose leader is still recovering its log."),
+	balancerMoves: {"moldau_balancer_moves", nil, gauge, "Moves of the balancer that are in progress."},
 	balancerQueuedMoves: {
 		"moldau_balancer_queued_moves", nil, gauge, "Moves that the balancer has planned and not started yet.",
 	},

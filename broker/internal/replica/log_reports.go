@@ -136,7 +136,8 @@ func (m *Manager) reportLog(r *Replica, p *metadata.Partition) {
 // without its log.
 func (m *Manager) reportOffline(tp kafka.TopicPartition, topicID kafka.UUID, p *metadata.Partition) {
 	report := newLogReport(topicID, tp.Partition, p)
-	if !needsLogReports(p) && !slices.Contains(p.ELR, m.options.NodeID) {
+	// The controller also needs to know whether the only replica of a partition is lost.
+	if p.Leader != kafka.NoNode && !slices.Contains(p.ELR, m.options.NodeID) {
 		m.reports.remove(report.Key)
 		return
 	}

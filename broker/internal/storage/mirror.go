@@ -53,13 +53,13 @@ func (l *Log) StableOffsetAt(end kafka.Offset) (kafka.Offset, error) {
 	return end, nil
 }
 
-// AbortTransactions appends an abort marker with the given Unix time for each open transaction that began below an
-// offset. No other goroutine may append meanwhile.
-func (l *Log) AbortTransactions(below kafka.Offset, epoch kafka.LeaderEpoch, atMs int64) error {
+// AbortTransactions appends an abort marker with the given Unix time for each open transaction that matches.
+// No other goroutine may append meanwhile.
+func (l *Log) AbortTransactions(matches func(producerstate.Entry) bool, epoch kafka.LeaderEpoch, atMs int64) error {
 	var markers []byte
 	next := l.LogEndOffset()
 	for _, p := range l.OpenTransactions() {
-		if p.CurrentTxnFirstOffset < below {
+		if matches(p) {
 			marker := record.EndTxnMarker{CoordinatorEpoch: p.CoordinatorEpoch}
 			b := record.NewEndTxnBatch(marker, atMs, p.ProducerID, p.ProducerEpoch)
 			b.SetBaseOffset(next)
@@ -84,7 +84,8 @@ func (l *Log) EndMirroring(epoch, ownEpoch kafka.LeaderEpoch, endMs int64, ambig
 	// If all mirrored records have been deleted, a transaction that began below end can be a local one. The scan for
 	// hanging transactions then decides.
 	if first > 0 || epoch == ownEpoch {
-		if err := l.AbortTransactions(end, epoch, endMs); err != nil {
+		isMirrored := func(p producerstate.Entry) bool { return p.CurrentTxnFirstOffset < end }
+		if err := l.AbortTransactions(isMirrored, epoch, endMs); err != nil {
 			return err
 		}
 	}

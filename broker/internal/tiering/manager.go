@@ -89,8 +89,9 @@ type Journal interface {
 	// for this, because the replicas remove the references of uploaded records.
 	FlushJournal(ctx context.Context, r *replica.Replica, end kafka.Offset) error
 	// ReplayJournal appends the batches that follow the restore point, or else the tier, to the log of a recovering
-	// leader. It can be repeated after a failure or a crash.
-	ReplayJournal(ctx context.Context, r *replica.Replica, epoch kafka.LeaderEpoch) error
+	// leader. It returns the producers whose open transactions the leader must not abort, because their coordinators
+	// decide the outcome. It can be repeated after a failure or a crash.
+	ReplayJournal(ctx context.Context, r *replica.Replica, epoch kafka.LeaderEpoch) ([]kafka.ProducerID, error)
 }
 
 // Manager runs tiered storage on one broker. It implements replica.Tier, and is safe for concurrent use.

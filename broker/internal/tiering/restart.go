@@ -224,9 +224,10 @@ func (t *term) recoverLeader(ctx context.Context) error {
 		}
 		return nil
 	})
-	if err == nil {
-		err = t.m.opts.Journal.ReplayJournal(ctx, t.replica, t.epoch)
+	if err != nil {
+		return err
 	}
+	running, err := t.m.opts.Journal.ReplayJournal(ctx, t.replica, t.epoch)
 	if err != nil {
 		return err
 	}
@@ -236,7 +237,7 @@ func (t *term) recoverLeader(ctx context.Context) error {
 		if epochStart, err = l.Lead(t.epoch); err != nil {
 			return err
 		}
-		return t.abortOpenTransactions(ctx, l)
+		return t.abortOpenTransactions(ctx, l, running)
 	})
 	if err == nil {
 		t.replica.EndRecovery(t.epoch, epochStart)
@@ -313,13 +314,14 @@ func (t *term) offloadedRecords(ctx context.Context) (o storage.Offloaded, _ err
 	return storage.Offloaded{Start: o.Start, End: o.Start}, nil
 }
 
-// abortOpenTransactions durably aborts the transactions that are open at the end of the tier. Their coordinators will
-// send no markers, because those were lost with the rest of the log.
-func (t *term) abortOpenTransactions(ctx context.Context, l *storage.Log) error {
+// abortOpenTransactions durably aborts the open transactions of a recovered log, except those of the running producers.
+// Their coordinators will send no markers, because those were lost with the rest of the log.
+func (t *term) abortOpenTransactions(ctx context.Context, l *storage.Log, running []kafka.ProducerID) error {
 	if t.m.opts.Replicas.Image().MirroredTopic(t.id.Topic).State.IsReadOnly() {
 		return nil // The mirror copies the lost markers again.
 	}
-	if err := l.AbortTransactions(l.LogEndOffset(), t.epoch, time.Now().UnixMilli()); err != nil {
+	hasEnded := func(p producerstate.Entry) bool { return !slices.Contains(running, p.ProducerID) }
+	if err := l.AbortTransactions(hasEnded, t.epoch, time.Now().UnixMilli()); err != nil {
 		return err
 	}
 	return l.Flush(ctx, l.LogEndOffset())

@@ -165,6 +165,32 @@ func (s *Service) endHanging(ctx context.Context, suspects map[openTxn]producers
 	return nil
 }
 
+// StillRunning takes the open transactions of a partition that has lost the end of its log, and returns the producers
+// of those that their coordinators are still running, or are known to have committed. The latter get their markers from
+// the scan for hanging transactions. The transactions were still open at openAt, which is zero if that is unknown.
+func (s *Service) StillRunning(
+	ctx context.Context, tp kafka.TopicPartition, open []producerstate.Entry, openAt time.Time,
+) (running []kafka.ProducerID, _ error) {
+	if len(open) == 0 {
+		return nil, nil
+	}
+	producers := map[kafka.ProducerID]bool{}
+	for _, e := range open {
+		producers[e.ProducerID] = true
+	}
+	known, err := s.queryCoordinators(ctx, producers)
+	if err != nil {
+		return nil, fmt.Errorf("ask the coordinators about the open transactions: %w", err)
+	}
+	for _, e := range open {
+		t, writer := known[e.ProducerID], txnstate.Producer{ID: e.ProducerID, Epoch: e.ProducerEpoch}
+		if t != nil && (t.IsRunning(writer, tp, openAt.UnixMilli()) || t.IsCommitted(writer, tp)) {
+			running = append(running, e.ProducerID)
+		}
+	}
+	return running, nil
+}
+
 // queryCoordinators returns the transaction coordinators' state for the given producers.
 //
 // To avoid trusting a stale coordinator, it fails unless every partition of __transaction_state responds with a leader

@@ -68,7 +68,7 @@ type ClusterHealth struct {
 	Stale       []int32 `json:"staleBrokers"`
 	// UnresponsiveVoters lists the controllers that have not recently fetched from the active controller.
 	UnresponsiveVoters []int32 `json:"unresponsiveVoters"`
-	// Offline lists the partitions that have no leader, or whose leader's log is offline.
+	// Offline lists the partitions that have no leader, or whose leader's log is offline or being recovered.
 	Offline         []string `json:"offline"`
 	UnderReplicated []string `json:"underReplicated"`
 	// UnderMinISR lists the under-replicated partitions that reject writes with acks=all.
@@ -96,6 +96,9 @@ type UnhealthyPartition struct {
 	// WaitingFor lists the offline replicas that the controller waits for before it elects a leader, because they may
 	// hold the only copy of acknowledged records. It is set only for a partition without a leader.
 	WaitingFor []int32 `json:"waitingFor,omitempty"`
+
+	// isRecovering is true if the broker of the leader is running, and the metadata lists its replica as offline.
+	isRecovering bool
 }
 
 // Values of UnhealthyPartition.State, from most to least severe.
@@ -127,6 +130,9 @@ func (h *ClusterHealth) Err() error {
 		hint = noControllerHint
 	} else if awaited := h.awaitedBrokers(); len(awaited) > 0 {
 		hint = fmt.Sprintf(awaitedHint, joinIDs(awaited))
+	} else if slices.ContainsFunc(h.unhealthy, func(p UnhealthyPartition) bool { return p.isRecovering }) {
+		hint = "a partition that has lost its replicas waits for its records from the object store; " +
+			"'moldau store status' shows why"
 	} else if len(h.FullLogDirs) > 0 {
 		hint = "a broker with a full disk still serves reads, and accepts writes again as soon as there is space: " +
 			"delete topics or records,\n" + "lower retention.ms or retention.bytes, or enlarge the disk"
@@ -295,6 +301,7 @@ func (o *overview) evaluateHealth(d diskStatus, now time.Time) *ClusterHealth {
 			h.unhealthy = append(h.unhealthy, UnhealthyPartition{
 				Topic: t.Topic, Partition: p.Partition, Leader: p.Leader, State: state,
 				Replicas: nonNil(p.Replicas), ISR: nonNil(p.ISR),
+				isRecovering: isOffline(p) && slices.Contains(h.Brokers, p.Leader),
 			})
 		}
 	}

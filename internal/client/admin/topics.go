@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"slices"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -208,7 +209,11 @@ func healthOf(d kadm.TopicDetail) TopicHealth {
 // OK reports whether no partition is offline or under-replicated.
 func (h TopicHealth) OK() bool { return h == TopicHealth{} }
 
-func isOffline(p kadm.PartitionDetail) bool { return p.Leader < 0 }
+// isOffline reports whether a partition has no leader that serves requests. A leader that is still recovering its log
+// is among the offline replicas.
+func isOffline(p kadm.PartitionDetail) bool {
+	return p.Leader < 0 || slices.Contains(p.OfflineReplicas, p.Leader)
+}
 
 // isUnderReplicated reports whether a replica is missing from the ISR. Callers check for offline partitions first.
 func isUnderReplicated(p kadm.PartitionDetail) bool { return len(p.ISR) < len(p.Replicas) }

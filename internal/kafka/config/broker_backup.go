@@ -54,7 +54,8 @@ var backupKeys = []Key{
 	{
 		Name: "moldau.restore.skip.damaged", Type: Boolean, Default: false, Importance: Low, MoldauOnly: true,
 		Doc: "Whether a restore drops the last segments of a partition if their indexes are missing or damaged. " +
-			"Otherwise, the restore waits until the objects have been repaired.",
+			"Otherwise, the restore waits until the objects have been repaired. The setting also lets a diskless " +
+			"partition that has lost all its replicas give up the records that it cannot recover.",
 	},
 }
 

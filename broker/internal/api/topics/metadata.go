@@ -292,12 +292,16 @@ func int32s(nodes []kafka.NodeID) []int32 {
 }
 
 // offlineReplicas returns the replicas that are unreachable through the listener or whose log directory is offline.
+//
+// Differs from Kafka: after an unclean election, the leader is listed among the offline replicas until it has recovered
+// and serves requests. That can take long if it needs the object store. In Kafka, the recovery ends at once.
 func offlineReplicas(image *metadata.Image, listener string, p *metadata.Partition) []int32 {
 	offline := []int32{}
 	for _, id := range p.Replicas {
 		b := image.Broker(id)
 		dir, _ := p.Directory(id)
-		if b == nil || b.Fenced || !hasListener(b, listener) || !b.HasOnlineDirectory(dir) {
+		isRecovering := id == p.Leader && p.LeaderRecoveryState == metadata.LeaderRecovering
+		if b == nil || b.Fenced || !hasListener(b, listener) || !b.HasOnlineDirectory(dir) || isRecovering {
 			offline = append(offline, int32(id))
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"time"
 
 	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
 	"moldau.dev/moldau/internal/base/sorts"
@@ -60,6 +61,8 @@ type term struct {
 	lost map[kafka.Offset]record.ObjectID
 	// transactions reaches from the first to the last transactional batch.
 	transactions span
+	// lastWritten is the time of the last entry.
+	lastWritten time.Time
 }
 
 // Summary describes the entries of one partition. Its size depends on the number of elections and gaps, if the entries
@@ -86,6 +89,27 @@ func (s *Summary) Add(e *Entry, isStored func(reference record.Batch) bool) {
 		}
 	}
 	t.addSpan(from, e.To)
+}
+
+// AddTime records the time at which an entry was written. The entry must have been added.
+func (s *Summary) AddTime(e *Entry, written time.Time) {
+	if t := s.termOf(e); written.After(t.lastWritten) {
+		t.lastWritten = written
+	}
+}
+
+// LeaderEpoch returns the highest leader epoch of the entries. The Summary must not be empty.
+func (s *Summary) LeaderEpoch() kafka.LeaderEpoch {
+	return slices.Max(slices.Collect(maps.Keys(s.terms)))
+}
+
+// CompleteAt returns the time of the newest leader's last entry, or zero if that leader had committed records at or
+// above end. The Summary must not be empty.
+func (s *Summary) CompleteAt(end kafka.Offset) time.Time {
+	if newest := s.terms[s.LeaderEpoch()]; newest.highWatermark <= end {
+		return newest.lastWritten
+	}
+	return time.Time{}
 }
 
 // termOf returns the term of an entry, with the longest history that its entries have.
@@ -135,7 +159,7 @@ type Tail struct {
 
 // Tail returns the longest continuation of a restore point that has no gap. The Summary must not be empty.
 func (s *Summary) Tail(base Base) Tail {
-	epoch := slices.Max(slices.Collect(maps.Keys(s.terms)))
+	epoch := s.LeaderEpoch()
 	newest := s.terms[epoch]
 	tail := Tail{Start: base.End, End: base.End, LeaderEpoch: epoch, history: newest.history}
 	tail.KnownEnd = max(newest.highWatermark, newest.history[len(newest.history)-1].StartOffset)

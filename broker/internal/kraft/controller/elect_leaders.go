@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/kraft/logreport"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/protocol"
@@ -91,11 +92,30 @@ func (c *Core) electLeader(name string, id int32, electionType int8) (metadata.R
 	if !needed {
 		return nil, kafka.Errorf(kerr.ElectionNotNeeded, "Leader election not needed for topic partition.")
 	}
+	if electionType == electionUnclean {
+		p.giveUpLostLog()
+	}
 	record := p.record()
 	if record == nil {
 		return nil, withDefaultMessage(failed)
 	}
 	return record, nil
+}
+
+// giveUpLostLog makes the only replica of a partition electable with an empty log, if its broker has reported that the
+// log is lost. No other replica could lead, so the partition would stay offline after the replacement of a disk.
+//
+// Differs from Kafka: a requested unclean election starts a partition with one replica again if its broker no longer
+// has the log directory. In Kafka, the election fails.
+func (p *partitionChange) giveUpLostLog() {
+	if len(p.replicas) != 1 {
+		return
+	}
+	only := p.replicas[0]
+	if report := p.newRecovery().report(only); report != nil && report.State == logreport.Lost {
+		p.directories[only] = kafka.UnassignedDirectory
+		p.isr, p.elr, p.uncleanShutdown = nil, nil, p.replicas // The election must count as unclean.
+	}
 }
 
 // withDefaultMessage returns an error whose message is the standard description of the code. Use it where Kafka sends

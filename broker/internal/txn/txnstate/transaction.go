@@ -90,6 +90,20 @@ func (t *Transaction) IsCommitted(p Producer, tp kafka.TopicPartition) bool {
 	return t.State == CompleteCommit && t.Version >= V2 && t.follows(p)
 }
 
+// IsRunning reports whether t is the transaction of p that was open in a partition at the Unix time openAtMs, and may
+// still send a commit marker there. It returns false if t may be a later transaction, whose marker would also commit
+// the records of an aborted one. Before version 2 of the protocol, only the start time tells them apart.
+func (t *Transaction) IsRunning(p Producer, tp kafka.TopicPartition, openAtMs int64) bool {
+	switch {
+	case !t.Has(tp):
+		return false
+	case t.State == PrepareCommit && (t.Version >= V2 || t.isKept()):
+		return t.follows(p)
+	default:
+		return t.Producer == p && (t.Version >= V2 || t.StartMs <= openAtMs)
+	}
+}
+
 // LastKeptCommit returns the producer ID and epoch of the latest kept transaction that was committed, or
 // coordinator.NoProducer. Its markers may still be missing.
 func (t *Transaction) LastKeptCommit() Producer {
