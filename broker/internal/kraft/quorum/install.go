@@ -19,6 +19,7 @@ type fetchedSnapshot struct {
 	at     logPosition
 	header snapshot.Header
 	image  *metadata.Image
+	origin origin
 }
 
 // receiveSnapshots fetches the snapshot that each MsgSnap names, and then passes the message to raft. Further snapshot
@@ -60,6 +61,10 @@ func (q *Quorum) receiveSnapshot(ctx context.Context, m *raftpb.Message) {
 			// need the previous snapshot.
 			return
 		}
+		if !q.ownOrigin().isKnown() && contradictsImage(q.Metadata.Image(), o.image) {
+			q.otherHistory = q.otherHistoryError(m) // The loop ends with the leader's next message.
+			return
+		}
 		// Raft accepts a snapshot only if the snapshot's configuration includes this node. A joining node is not among
 		// the snapshot's voters yet, so add it as a learner.
 		voters := q.votersOf(o.header)
@@ -84,7 +89,8 @@ func (q *Quorum) readFetchedSnapshot(ctx context.Context, id snapshot.ID, m *raf
 	if err != nil {
 		return nil, err
 	}
-	return &fetchedSnapshot{at: endOf(s.Header), header: s.Header, image: s.Image}, nil
+	leader, _ := cutOrigin(m.GetContext())
+	return &fetchedSnapshot{at: endOf(s.Header), header: s.Header, image: s.Image, origin: leader}, nil
 }
 
 // installSnapshot replaces the log and the metadata with a snapshot that raft has accepted.
@@ -92,6 +98,9 @@ func (q *Quorum) installSnapshot(accepted *raftpb.Snapshot) error {
 	o := q.offer
 	invariant.Assert(o != nil && o.at.index() == accepted.GetMetadata().GetIndex(),
 		"raft accepted a snapshot that it was not offered")
+	if err := q.adoptOrigin(o.origin); err != nil {
+		return err
+	}
 	voters := q.votersOf(o.header)
 	err := q.Snapshots.Install(o.header, func(snapshot.ID) error { return q.log.resetToSnapshot(o.at, voters) })
 	if err != nil {
@@ -137,8 +146,16 @@ func (r retention) Size() int64 { return r.quorum.log.records.Size() }
 // DeleteBefore implements snapshot.Log. It first advances raft's first index, and then deletes the records. The first
 // step runs on the quorum loop, because raft checks the first index and then reads entries without holding a lock.
 func (r retention) DeleteBefore(ctx context.Context, s snapshot.Header) error {
-	if !r.quorum.runOnLoop(ctx, func() { r.quorum.log.raiseFloor(endOf(s)) }) {
+	q := r.quorum
+	prepare := func() {
+		q.log.raiseFloor(endOf(s))
+		// A failure must not prevent the deletion, which may be needed to free the disk. The next call tries again.
+		if err := q.saveOrigin(q.ownOrigin()); err != nil {
+			q.logger.Warn("Cannot save the origin of the metadata log", "dir", q.dir, "error", err)
+		}
+	}
+	if !q.runOnLoop(ctx, prepare) {
 		return context.Canceled
 	}
-	return r.quorum.log.records.DeleteBefore(s.Offset)
+	return q.log.records.DeleteBefore(s.Offset)
 }

@@ -65,6 +65,8 @@ type leadership struct {
 	heardLeader bool
 	// otherHistory is the first error of checkHistory. It ends the loop.
 	otherHistory error
+	// origin is the result of ownOrigin, or nil until this node has a history.
+	origin *origin
 	// These maps are keyed by raft ID. lastHeard is when each node last sent a message, caughtUp is when it last had
 	// all committed records, and snapshotsSent is when it was sent a snapshot.
 	lastHeard, snapshotsSent map[uint64]time.Time

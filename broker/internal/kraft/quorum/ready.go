@@ -233,8 +233,8 @@ func (q *Quorum) send(messages []*raftpb.Message) {
 		}
 		to := q.voterOf(m.GetTo())
 		q.pack(m)
-		if m.GetType() == raftpb.MsgApp {
-			q.addChecksum(m)
+		if carriesHistory(m) {
+			q.addHistory(m)
 		}
 		if m.GetType() == raftpb.MsgPreVote {
 			// Always send the directory ID with a pre-vote. This node may have been removed from the voter set without
