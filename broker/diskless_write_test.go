@@ -19,6 +19,7 @@ import (
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/simnet"
+	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/compress"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -398,9 +399,13 @@ func TestBrokerWithAnotherStoreSuspendsDisklessTopicsAndKeepsItsSegments(t *test
 		must.OK(t, c.alterTopic("events", "local.retention.ms", "1000"))
 		for i, store := range []*memstore.Store{memstore.New(), claimed} {
 			restartWith(store)
-			keys := store.Keys()
 			c.produce("events", 10*i, 10)
 			time.Sleep(10 * time.Second)
+			_, err := admin.New(c.client(), admin.Options{}).CreateBackup(t.Context())
+			if err == nil || !strings.Contains(err.Error(), "is not the store") {
+				t.Errorf("store %d: the backup has ended with %v", i, err)
+			}
+			keys := store.Keys()
 			if s := c.broker.diskless.Status(); s.Uploads > 0 || !strings.Contains(s.Suspended, "broker 2") {
 				t.Errorf("store %d: the status of the first broker is %+v", i, s)
 			}

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -22,6 +23,7 @@ import (
 	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/verdict"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
@@ -511,6 +513,61 @@ func TestDamagedObjectsAreReportedAndNotServed(t *testing.T) {
 	}
 }
 
+func TestVerifyFindsDamageInEveryKindOfObject(t *testing.T) {
+	t.Parallel()
+	store := memstore.New()
+	n := startBackupNode(t, store)
+	n.createTopic("events", 1, nil)
+	n.produce("events", 0, 2000, smallBatches()...)
+	createBackup(t, n.client())
+	verify := func() verdict.Verdict {
+		n.broker.tier.StartCheck(storetag.CheckArgs{Verify: true})
+		must.Eventually(t, "the check is finished", func() bool { return !n.storeStatus().Check.Finished.IsZero() })
+		return n.storeStatus().Check.Verdict
+	}
+	for _, key := range store.Keys() {
+		intact, _ := store.Get(key)
+		if len(intact) == 0 || key == "_moldau/heartbeat" {
+			continue
+		}
+		truncated, inverted := intact[:len(intact)/2], bytes.Clone(intact)
+		for i := range inverted[:len(inverted)/2] {
+			inverted[i] ^= 0xff
+		}
+		for _, damaged := range [][]byte{truncated, inverted} {
+			store.Put(key, damaged)
+			if v := verify(); v.Result != verdict.Disproven {
+				t.Errorf("%s with %d of %d bytes: got %+v", key, len(damaged), len(intact), v)
+			}
+			store.Put(key, intact)
+			if v := verify(); !v.IsProven() {
+				t.Fatalf("after the repair of %s: got %+v", key, v)
+			}
+		}
+	}
+}
+
+func TestEmptiedStoreIsNeitherDamagedNorWithoutRestorePoints(t *testing.T) {
+	t.Parallel()
+	store := memstore.New()
+	n := startBackupNode(t, store)
+	n.createTopic("events", 1, offloadedTopic())
+	n.produce("events", 0, 20_000, smallBatches()...)
+	n.awaitOffloaded("events")
+	createBackup(t, n.client())
+	for _, key := range store.Keys() {
+		store.Remove(key)
+	}
+	// The lookup returns after it has failed to read the first segment.
+	_, _ = n.admin().ListOffsetsAfterMilli(t.Context(), 1, "events")
+	if damaged := n.storeStatus().Damaged; len(damaged) > 0 {
+		t.Errorf("segments count as damaged: %v", damaged)
+	}
+	if got := backupStatus(t, n.client()).StoreError; !strings.Contains(got, "is not the store") {
+		t.Errorf("the status of the backups has the error %q", got)
+	}
+}
+
 func TestSecondClusterOnTheSameStoreIsRejected(t *testing.T) {
 	t.Parallel()
 	store := memstore.New()
@@ -863,9 +920,12 @@ func TestEmptiedStoreReceivesNoOnlyCopy(t *testing.T) {
 		store.Remove(key)
 	}
 	n.produce("events", 20_000, 20_000, smallBatches()...)
-	must.Eventually(t, "the upload fails", func() bool {
-		return strings.Contains(n.storeStatus().Partitions[0].Error, "is not the store")
+	must.Eventually(t, "the uploads stop", func() bool {
+		return strings.Contains(n.storeStatus().Error, "is not the store")
 	})
+	if err := n.broker.tier.CheckWritable(); err == nil {
+		t.Error("the empty store is writable")
+	}
 	n.restart()
 	must.Eventually(t, "the store is not claimed", func() bool {
 		return strings.Contains(n.storeStatus().Error, "is not the store")

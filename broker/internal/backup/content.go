@@ -246,7 +246,7 @@ func Kept(ctx context.Context, catalog *restorepoint.Catalog) func(remotemeta.Pa
 func Referenced(
 	ctx context.Context, catalog *restorepoint.Catalog, each func(remotemeta.Partition, *remotemeta.Segment),
 ) error {
-	if err := catalog.Refresh(ctx); err != nil {
+	if err := catalog.Reload(ctx); err != nil {
 		return err
 	}
 	for _, point := range catalog.Points() {
@@ -271,9 +271,9 @@ func Referenced(
 	return nil
 }
 
-// wasDeleted reports whether the manifest of a point is known to be gone.
+// wasDeleted reports whether the deletion of a point is known to have begun.
 func wasDeleted(ctx context.Context, catalog *restorepoint.Catalog, id string) bool {
 	return catalog.Refresh(ctx) == nil && !slices.ContainsFunc(catalog.Points(), func(p restorepoint.Point) bool {
-		return p.ID == id && p.Manifest != nil
+		return p.ID == id && (p.Manifest != nil || p.Damage != nil)
 	})
 }

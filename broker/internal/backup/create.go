@@ -29,7 +29,7 @@ var retryBackoff = backoff.Policy{Min: 250 * time.Millisecond, Max: 10 * time.Se
 
 // create leads a backup. After a failure it removes the incomplete point, which would delay deletions.
 func (s *Service) create(ctx context.Context, id string) (_ *storetag.RestorePoint, err error) {
-	if err := s.opts.Tier.CheckWritable(); err != nil {
+	if err := s.opts.Tier.ConfirmUpload(ctx); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, restorepoint.MaxDuration)
@@ -43,7 +43,7 @@ func (s *Service) create(ctx context.Context, id string) (_ *storetag.RestorePoi
 	}
 	if err == nil {
 		// Another cluster may have taken over the store during the uploads.
-		err = s.opts.Tier.CheckWritable()
+		err = s.opts.Tier.ConfirmUpload(ctx)
 	}
 	if err == nil {
 		m.Completed = time.Now().UTC()
@@ -70,6 +70,14 @@ func (s *Service) writeObjects(ctx context.Context, id string) (*restorepoint.Ma
 			return nil, err
 		}
 	}
+}
+
+// writeObject adds an object to an incomplete point, unless this broker has another store than its cluster.
+func (s *Service) writeObject(ctx context.Context, point, name string, data []byte) (restorepoint.Object, error) {
+	if err := s.opts.Tier.ConfirmUpload(ctx); err != nil {
+		return restorepoint.Object{}, err
+	}
+	return s.opts.Catalog.Write(ctx, point, name, data)
 }
 
 // attempt is one run through the steps of a backup, on the broker that leads it.
@@ -119,7 +127,7 @@ func (a *attempt) run(ctx context.Context) (*restorepoint.Manifest, error) {
 	if m.Parts, err = a.upload(ctx, covered); err != nil {
 		return nil, err
 	}
-	m.Metadata, err = a.opts.Catalog.Write(ctx, a.point, fmt.Sprint("metadata.", a.number), encodeMetadata(image))
+	m.Metadata, err = a.writeObject(ctx, a.point, fmt.Sprint("metadata.", a.number), encodeMetadata(image))
 	if err != nil {
 		return nil, err
 	}

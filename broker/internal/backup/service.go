@@ -283,7 +283,11 @@ func (s *Service) Status(ctx context.Context) storetag.BackupStatus {
 	s.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	if err := s.opts.Catalog.Refresh(ctx); errors.Is(err, context.DeadlineExceeded) {
+	err := s.opts.Catalog.Refresh(ctx)
+	if err == nil && len(s.opts.Catalog.Describe()) == 0 {
+		err = s.opts.Tier.ConfirmStore(ctx) // An unmounted directory has no points either.
+	}
+	if errors.Is(err, context.DeadlineExceeded) {
 		status.StoreError = fmt.Sprintf("%s has not responded for %v; check the store and the network to it",
 			status.URL, statusTimeout)
 	} else if err != nil {

@@ -191,6 +191,9 @@ func (s *session) take(ctx context.Context, args StepArgs) (_ StepResult, err er
 	switch args.Step {
 	case stepBegin:
 		if err = s.opts.Metadata.WaitOffset(ctx, args.MetadataOffset); err == nil {
+			err = s.opts.Tier.PrepareUpload(ctx)
+		}
+		if err == nil {
 			s.cut, err = s.opts.Tier.BeginCut()
 		}
 	case stepHold:
@@ -258,7 +261,7 @@ func (s *session) writePart(ctx context.Context, progress func(done, total int))
 	if p.partitions, err = s.cut.Upload(ctx, progress); err != nil {
 		return result, err
 	}
-	object, err := s.opts.Catalog.Write(ctx, s.point, fmt.Sprintf("broker-%d.%d", s.opts.NodeID, s.attempt), p.encode())
+	object, err := s.writeObject(ctx, s.point, fmt.Sprintf("broker-%d.%d", s.opts.NodeID, s.attempt), p.encode())
 	if err != nil {
 		return result, err
 	}

@@ -58,11 +58,20 @@ type damage struct {
 	inRestorePoint bool
 }
 
-// onDamage records that an object of a segment is missing or corrupt, unless the segment has been deleted.
+// onDamage records that an object of a segment is missing or corrupt, unless the segment has been deleted or
+// the whole store is missing.
 func (m *Manager) onDamage(id remotemeta.Partition, s *remotemeta.Segment, err error) {
-	if m.isLive(id, s.ID) {
+	if m.isLive(id, s.ID) && m.confirmDamage(m.ctx, err) == nil {
 		m.recordDamage(id, s, err, false)
 	}
+}
+
+// confirmDamage returns an error if an object may be missing only because this is the wrong store.
+func (m *Manager) confirmDamage(ctx context.Context, damage error) error {
+	if errors.Is(damage, fs.ErrNotExist) {
+		return m.ConfirmStore(ctx)
+	}
+	return nil
 }
 
 func (m *Manager) isLive(id remotemeta.Partition, segment kafka.UUID) bool {
@@ -190,7 +199,7 @@ func (c *check) finish(err error) {
 		if len(damaged) > 0 {
 			s.Verdict = verdict.Disprove(s.Finished, "the store has %s",
 				human.Count(len(damaged), "damaged offset range"))
-		} else if errors.Is(err, restorepoint.ErrDamaged) {
+		} else if errors.Is(err, restorepoint.ErrDamaged) || errors.Is(err, errOwnerDamaged) {
 			s.Verdict = verdict.Disprove(s.Finished, "%v", err)
 		}
 		if err != nil && c.ctx.Err() == nil {
@@ -213,6 +222,9 @@ func (c *check) finish(err error) {
 func (c *check) run(ctx context.Context) error {
 	if err := c.ConfirmOwner(ctx); err != nil && c.owner.Load().failure != nil {
 		return err // All segments would seem to be missing from the wrong store.
+	}
+	if err := c.checkFormerOwners(ctx); err != nil {
+		return err
 	}
 	prefix := c.settings().ManagerConfig["key.prefix"]
 	if c.status.DeleteOrphans && prefix != "" && !strings.HasSuffix(prefix, "/") {
@@ -278,6 +290,9 @@ type ObjectCheck struct {
 func (c *check) checkDiskless(ctx context.Context) error {
 	var found []storetag.Damage
 	args := ObjectCheck{Verify: c.status.Verify, Suspects: map[string]bool{}, Report: func(d storetag.Damage) error {
+		if err := c.ConfirmStore(ctx); err != nil {
+			return err
+		}
 		found = append(found, d)
 		if len(found) >= maxDamaged {
 			return errors.New("too many diskless records are damaged to list them all")
@@ -348,6 +363,9 @@ func (c *check) checkSegment(ctx context.Context, s needed) error {
 	case !remoteread.IsDamage(err) && err != nil:
 		return err
 	case err != nil && (s.inRestorePoint || c.isLive(s.id, s.ID)):
+		if err := c.confirmDamage(ctx, err); err != nil {
+			return err
+		}
 		c.recordDamage(s.id, s.Segment, err, s.inRestorePoint)
 	}
 	c.update(func(s *storetag.CheckStatus) { s.Checked++ })

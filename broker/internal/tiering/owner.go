@@ -63,6 +63,8 @@ type ownership struct {
 	generation int
 	current    owner
 	claimID    string
+	// content is the text of that object, from which an operator can repair it.
+	content string
 	// used has the highest numbers in any owner object.
 	used UsedNumbers
 	// wasOwner is true if any owner object names this cluster.
@@ -80,6 +82,7 @@ var (
 	ErrOriginalOwns = fmt.Errorf("%w, of which this one is a copy", ErrForeignStore)
 	// ErrOwnerRunning indicates that a restore must not take over the store, because its owner is running.
 	ErrOwnerRunning = errors.New("the cluster that owns the store is still running")
+	errOwnerDamaged = errors.New("the record of the store's owner is damaged")
 	errReadOnly     = errors.New("moldau.store.read.only is set")
 	errUnchecked    = errors.New("the owner of the store has not been checked yet")
 	errTwin         = errors.New("a second cluster with the same ID writes to the store")
@@ -90,18 +93,21 @@ func (m *Manager) CheckWritable() error {
 	if m.settings().ReadOnly {
 		return errReadOnly
 	}
-	err := m.owner.Load().err
-	if err == nil && !m.claim.isConfirmed.Load() {
+	switch o := m.owner.Load(); {
+	case errors.Is(o.failure, errWrongStore):
+		return o.failure
+	case o.err == nil && !m.claim.isConfirmed.Load():
 		return errUnchecked
+	default:
+		return o.err
 	}
-	return err
 }
 
 // PrepareUpload is like CheckWritable, for an upload that a client waits for. If the broker has started without finding
 // the store's owner, PrepareUpload looks for it instead of failing until the next periodic check.
 func (m *Manager) PrepareUpload(ctx context.Context) error {
 	switch err := m.CheckWritable(); {
-	case errors.Is(err, errUnchecked):
+	case errors.Is(err, errUnchecked), errors.Is(err, errWrongStore):
 		return m.ConfirmOwner(ctx)
 	case err != nil:
 		return cmp.Or(m.Health(), err)
@@ -155,21 +161,63 @@ func (m *Manager) wrongStoreError(generation int) error {
 		m.opts.Store, errWrongStore, ownerKey(generation))
 }
 
-// checkSameStore returns an error if the last known owner object is gone. The mount point of a directory store then
-// looks like an empty store, and must not receive the only copy of any records.
+// checkSameStore returns an error if the last known owner object is gone or has changed. The mount point of a directory
+// store looks like an empty store, and must not receive the only copy of any records.
 func (m *Manager) checkSameStore(ctx context.Context) error {
-	generation := m.owner.Load().generation
-	if generation == 0 {
+	o := m.owner.Load()
+	if o.generation == 0 {
 		return nil
 	}
-	_, err := objstore.ReadAll(ctx, m.opts.Store, ownerKey(generation), maxMarkerSize)
-	if errors.Is(err, fs.ErrNotExist) {
-		return m.wrongStoreError(generation)
+	found, _, err := m.readOwner(ctx, o.generation)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return m.wrongStoreError(o.generation)
+	case errors.Is(err, errOwnerDamaged):
+		return fmt.Errorf("%w; its content was %s", err, o.content)
+	case err == nil && (found.owner != o.current || cmp.Or(found.ClaimID, legacyClaimID) != o.claimID):
+		return fmt.Errorf("%v %w, because the object %s has changed: check the URL and the mount; its content was %s",
+			m.opts.Store, errWrongStore, ownerKey(o.generation), o.content)
 	}
 	return err
 }
 
-// ConfirmUpload returns an error if an object that has just been written must not be the only copy of any records. It
+// readOwner returns an owner object and its text. The error matches fs.ErrNotExist if the object is missing, and
+// errOwnerDamaged if it cannot be parsed.
+func (m *Manager) readOwner(ctx context.Context, generation int) (o ownerObject, data []byte, err error) {
+	key := ownerKey(generation)
+	if data, err = objstore.ReadAll(ctx, m.opts.Store, key, maxMarkerSize); err != nil {
+		return o, nil, err
+	}
+	if err := json.Unmarshal(data, &o); err != nil {
+		return o, nil, fmt.Errorf("%w: the object %s in %v cannot be parsed: %w",
+			errOwnerDamaged, key, m.opts.Store, err)
+	}
+	return o, data, nil
+}
+
+// checkFormerOwners returns an error unless the objects of all former owners are intact. A broker reads them at its
+// start, and so does a restore.
+func (m *Manager) checkFormerOwners(ctx context.Context) error {
+	for generation := 1; generation <= m.FormerOwners(); generation++ {
+		if _, _, err := m.readOwner(ctx, generation); errors.Is(err, fs.ErrNotExist) {
+			return fmt.Errorf("%w: the object %s in %v is missing", errOwnerDamaged, ownerKey(generation), m.opts.Store)
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// ConfirmStore returns an error if the broker may be looking at another store than its cluster's, such as an unmounted
+// directory. The absence of an object then proves nothing. ConfirmStore reads one object.
+func (m *Manager) ConfirmStore(ctx context.Context) error {
+	if err := m.OwnerFailure(); errors.Is(err, errWrongStore) && !m.claim.isConfirmed.Load() {
+		return err
+	}
+	return m.checkSameStore(ctx)
+}
+
+// ConfirmUpload returns an error if an object that is being written must not be the only copy of any records. It
 // accesses only a directory store, whose reads are free.
 func (m *Manager) ConfirmUpload(ctx context.Context) error {
 	if location, err := objstore.ParseURL(m.settings().URL); err == nil && location.Scheme == objstore.File {
@@ -266,8 +314,7 @@ func (m *Manager) readOwners(ctx context.Context, o *ownership, self owner, shou
 	// Read the claim before the store, which then must have the owner object.
 	isClaimed := m.opts.Image().StoreClaim().Owner == self.String()
 	for {
-		key := ownerKey(o.generation + 1)
-		data, err := objstore.ReadAll(ctx, store, key, maxMarkerSize)
+		next, data, err := m.readOwner(ctx, o.generation+1)
 		if errors.Is(err, fs.ErrNotExist) {
 			if isClaimed && o.generation == 0 {
 				return m.wrongStoreError(1)
@@ -275,19 +322,17 @@ func (m *Manager) readOwners(ctx context.Context, o *ownership, self owner, shou
 			if claim, err := shouldClaim(o); !claim {
 				return cmp.Or(err, m.checkSameStore(ctx))
 			}
-			// The encoding cannot fail for strings and numbers.
-			data, _ = json.Marshal(ownerObject{self, kafka.NewUUID().String(), m.ownNumbers()})
-			if err = store.Create(ctx, key, bytes.NewReader(data), int64(len(data))); errors.Is(err, fs.ErrExist) {
-				data, err = objstore.ReadAll(ctx, store, key, maxMarkerSize)
+			next = ownerObject{self, kafka.NewUUID().String(), m.ownNumbers()}
+			data, _ = json.Marshal(next) // The encoding cannot fail for strings and numbers.
+			err = store.Create(ctx, ownerKey(o.generation+1), bytes.NewReader(data), int64(len(data)))
+			if errors.Is(err, fs.ErrExist) {
+				next, data, err = m.readOwner(ctx, o.generation+1)
 			}
 		}
 		if err != nil {
 			return err
 		}
-		var next ownerObject
-		if err := json.Unmarshal(data, &next); err != nil {
-			return fmt.Errorf("the object %s in %v is damaged: %w", key, store, err)
-		}
+		o.content = string(data)
 		o.generation, o.current, o.wasOwner = o.generation+1, next.owner, o.wasOwner || next.owner == self
 		o.used = UsedNumbers{max(o.used.LeaderEpoch, next.LeaderEpoch), max(o.used.ProducerID, next.ProducerID)}
 		o.claimID, o.err = cmp.Or(next.ClaimID, legacyClaimID), m.ownerError(o, self)

@@ -156,10 +156,6 @@ type content struct {
 	isUrgent bool
 }
 
-// indexInterval replaces index.interval.bytes for remote segments. Their indexes are held in memory, and reads depend
-// on them to stay small, so a topic must not be able to make them very dense or very sparse.
-const indexInterval = 4 << 10
-
 // write uploads a segment and commits it. The caller must have set the fields of s that describe the records. If the
 // upload leaves objects behind, write stores s in failed.
 func (t *term) write(ctx context.Context, s *remotemeta.Segment, failed **remotemeta.Segment, c content) (err error) {
@@ -185,7 +181,7 @@ func (t *term) write(ctx context.Context, s *remotemeta.Segment, failed **remote
 		Name: c.name, Position: c.position, Size: int64(s.Size), Start: s.Start, End: s.End, Dense: s.Dense,
 		EpochAt: func(offset kafka.Offset) (kafka.LeaderEpoch, bool) { return s.EpochAt(offset), true },
 	}
-	source.index = segment.IndexBuilder{Base: s.Start, Interval: indexInterval}
+	source.index = segment.IndexBuilder{Base: s.Start, Interval: remoteread.IndexInterval}
 	err = t.m.opts.Layout.Write(ctx, t.id, s, source, func() layout.Indexes {
 		indexes[layout.OffsetIndex], indexes[layout.TimeIndex] = source.index.Finish()
 		return indexes

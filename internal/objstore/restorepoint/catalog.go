@@ -25,6 +25,8 @@ const (
 	prefix       = "_moldau/restore-points/"
 	markerName   = "started"
 	manifestName = "manifest.json"
+	// completedName is created after the manifest and deleted before it, so it proves that a manifest has been lost.
+	completedName = "completed"
 
 	maxManifestSize = 64 << 20
 
@@ -42,8 +44,10 @@ type Point struct {
 	Started time.Time
 	// Manifest is nil if the point is incomplete or damaged. It must not be modified.
 	Manifest *Manifest
-	// Damage says why an existing manifest cannot be used. It matches ErrDamaged.
+	// Damage says why the manifest of a completed point cannot be used. It matches ErrDamaged.
 	Damage error
+	// listed is the manifest's entry in the listing that preceded its last read.
+	listed objstore.Object
 }
 
 // Catalog tracks the restore points in a store. It is safe for concurrent use.
@@ -65,14 +69,20 @@ func NewCatalog(store objstore.Store) *Catalog {
 	return &Catalog{store: store, refreshing: semaphore.NewWeighted(1), points: map[string]Point{}}
 }
 
-// Refresh updates the catalog from a listing that begins after the call. Concurrent callers share a listing.
-func (c *Catalog) Refresh(ctx context.Context) error {
+// Refresh updates the catalog from a listing that begins after the call. Concurrent callers share a listing. It
+// reads a valid manifest again only if its size or time in the listing has changed.
+func (c *Catalog) Refresh(ctx context.Context) error { return c.refresh(ctx, false) }
+
+// Reload is like Refresh, but reads all manifests. It also finds damage that a listing does not show.
+func (c *Catalog) Reload(ctx context.Context) error { return c.refresh(ctx, true) }
+
+func (c *Catalog) refresh(ctx context.Context, readsAll bool) error {
 	begunBefore := c.refreshes.Load()
 	if err := c.refreshing.Acquire(ctx, 1); err != nil {
 		return err
 	}
 	defer c.refreshing.Release(1)
-	if c.lastRefresh > begunBefore {
+	if c.lastRefresh > begunBefore && !readsAll {
 		return nil
 	}
 	number := c.refreshes.Add(1)
@@ -84,8 +94,9 @@ func (c *Catalog) Refresh(ctx context.Context) error {
 		c.Announce(id)
 	}
 	for _, p := range c.Points() {
-		if p.Manifest == nil || !slices.Contains(listed[p.ID], manifestName) {
-			if err := c.examine(ctx, p, len(listed[p.ID]) > 0); err != nil {
+		o, ok := listed[p.ID][manifestName]
+		if readsAll || p.Manifest == nil || !ok || o.Size != p.listed.Size || !o.Modified.Equal(p.listed.Modified) {
+			if err := c.examine(ctx, p, listed[p.ID]); err != nil {
 				return err
 			}
 		}
@@ -94,23 +105,29 @@ func (c *Catalog) Refresh(ctx context.Context) error {
 	return nil
 }
 
-// list returns the names of the objects whose keys begin with keyPrefix, by the ID of their point.
-func (c *Catalog) list(ctx context.Context, keyPrefix string) (map[string][]string, error) {
-	names := map[string][]string{}
+// listing holds the objects of a point by their names.
+type listing map[string]objstore.Object
+
+// list returns the objects whose keys begin with keyPrefix, by the ID of their point.
+func (c *Catalog) list(ctx context.Context, keyPrefix string) (map[string]listing, error) {
+	points := map[string]listing{}
 	for object, err := range c.store.List(ctx, keyPrefix) {
 		if err != nil {
 			return nil, fmt.Errorf("list the restore points: %w", err)
 		}
 		if id, name, ok := strings.Cut(strings.TrimPrefix(object.Key, prefix), "/"); ok {
-			names[id] = append(names[id], name)
+			if points[id] == nil {
+				points[id] = listing{}
+			}
+			points[id][name] = object
 		}
 	}
-	return names, nil
+	return points, nil
 }
 
 // examine updates a point by reading its objects, because a listing may omit new ones.
-func (c *Catalog) examine(ctx context.Context, p Point, isListed bool) error {
-	p.Manifest, p.Damage = nil, nil
+func (c *Catalog) examine(ctx context.Context, p Point, listed listing) error {
+	p.Manifest, p.Damage, p.listed = nil, nil, listed[manifestName]
 	data, err := c.read(ctx, keyOf(p.ID, manifestName), maxManifestSize)
 	switch {
 	case err == nil:
@@ -118,8 +135,12 @@ func (c *Catalog) examine(ctx context.Context, p Point, isListed bool) error {
 			p.Damage = fmt.Errorf("%w: %s cannot be used: %w", ErrDamaged, keyOf(p.ID, manifestName), err)
 			err = nil
 		}
-	case errors.Is(err, fs.ErrNotExist) && isListed:
-		err = nil
+	case errors.Is(err, fs.ErrNotExist) && len(listed) > 0:
+		var isLost bool
+		isLost, err = c.isStillCompleted(ctx, p.ID, listed)
+		if isLost {
+			p.Damage = fmt.Errorf("%w: the object %s is missing", ErrDamaged, keyOf(p.ID, manifestName))
+		}
 	case errors.Is(err, fs.ErrNotExist):
 		_, err = c.read(ctx, keyOf(p.ID, markerName), 1)
 	}
@@ -134,6 +155,19 @@ func (c *Catalog) examine(ctx context.Context, p Point, isListed bool) error {
 		return fmt.Errorf("read the restore point %s: %w", p.ID, err)
 	}
 	return nil
+}
+
+// isStillCompleted reports whether a point was marked as completed both in an earlier listing and now. Its manifest
+// must then have existed in between, because neither its backup nor its deletion was running.
+func (c *Catalog) isStillCompleted(ctx context.Context, id string, listed listing) (bool, error) {
+	if _, ok := listed[completedName]; !ok {
+		return false, nil
+	}
+	_, err := c.read(ctx, keyOf(id, completedName), 1)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // read returns at most the first limit bytes of an object.
@@ -250,6 +284,10 @@ func (c *Catalog) Complete(ctx context.Context, m *Manifest) error {
 	if err == nil {
 		_, err = c.Write(ctx, m.ID, manifestName, data)
 	}
+	if err == nil {
+		// The point can be restored without the marker, and other brokers may already rely on it.
+		_, _ = c.Write(ctx, m.ID, completedName, nil)
+	}
 	return err
 }
 
@@ -268,17 +306,17 @@ func (c *Catalog) Read(ctx context.Context, id string, o Object) ([]byte, error)
 	return data, nil
 }
 
-// Delete removes a point. It deletes the manifest first, so that a partly deleted point is incomplete. The next Refresh
-// forgets the point.
+// Delete removes a point. It deletes the manifest before the content, so that a partly deleted point is incomplete. The
+// next Refresh forgets the point.
 func (c *Catalog) Delete(ctx context.Context, id string) error {
 	listed, err := c.list(ctx, keyOf(id, ""))
 	if err != nil {
 		return err
 	}
-	others := slices.DeleteFunc(listed[id], func(name string) bool {
-		return name == manifestName || name == markerName
+	others := slices.DeleteFunc(sorts.SortedKeys(listed[id]), func(name string) bool {
+		return name == completedName || name == manifestName || name == markerName
 	})
-	for _, name := range slices.Concat([]string{manifestName}, others, []string{markerName}) {
+	for _, name := range slices.Concat([]string{completedName, manifestName}, others, []string{markerName}) {
 		if err := c.store.Delete(ctx, keyOf(id, name)); err != nil {
 			return fmt.Errorf("delete the restore point %s: %w", id, err)
 		}

@@ -1,6 +1,7 @@
 package restorepoint
 
 import (
+	"context"
 	"errors"
 	"io/fs"
 	"slices"
@@ -95,7 +96,7 @@ func TestInterruptedDeletionLeavesAnIncompletePoint(t *testing.T) {
 	c := NewCatalog(store)
 	m := create(t, c, noon)
 	store.SetFaults(memstore.Faults{Inject: func(op memstore.Op) memstore.Fault {
-		if op.Kind == memstore.Delete {
+		if op.Kind == memstore.Delete && op.Key == keyOf(m.ID, manifestName) {
 			return memstore.FailAfter
 		}
 		return memstore.None
@@ -132,6 +133,37 @@ func TestDamageIsReported(t *testing.T) {
 	if got := c.Describe(); len(got) != 1 || !strings.Contains(got[0].Damage, "checksum") || c.Newest() != nil {
 		t.Errorf("got %+v, want a damaged point", got)
 	}
+}
+
+func TestDamageOfAKnownManifestIsReported(t *testing.T) {
+	store := memstore.New()
+	c := NewCatalog(store)
+	key := keyOf(create(t, c, noon).ID, manifestName)
+	intact, _ := store.Get(key)
+	check := func(damage string, c *Catalog, update func(*Catalog, context.Context) error) {
+		t.Helper()
+		must.OK(t, update(c, t.Context()))
+		if got := c.Describe(); len(got) != 1 || got[0].Damage == "" || c.Newest() != nil {
+			t.Errorf("%s: got %+v, want a damaged point", damage, got)
+		}
+	}
+	repair := func() {
+		t.Helper()
+		store.Put(key, intact)
+		if err := c.Refresh(t.Context()); err != nil || c.Newest() == nil {
+			t.Errorf("the repaired point is not complete: %v", err)
+		}
+	}
+	store.Put(key, []byte("garbage"))
+	check("replaced", c, (*Catalog).Refresh)
+	repair()
+	store.Damage(key, int64(len(intact)/2))
+	check("flipped bit", c, (*Catalog).Reload)
+	repair()
+	store.Remove(key)
+	check("deleted", c, (*Catalog).Refresh)
+	check("deleted before a restart", NewCatalog(store), (*Catalog).Refresh)
+	repair()
 }
 
 func FuzzDecodeManifest(f *testing.F) {

@@ -6,7 +6,8 @@
 //	_moldau/restore-points/20260314T091500.000Z/started        empty; created first
 //	                                            broker-1.0     the part of one broker, from one attempt
 //	                                            metadata.0     topics, configs, users, ACLs and quotas
-//	                                            manifest.json  created last; makes the point complete
+//	                                            manifest.json  makes the point complete
+//	                                            completed      empty; shows that a missing manifest is damage
 //
 // The ID of a point is the time at which its backup started. The manifest has the checksums of the objects that belong
 // to the point. Package backup defines their content. The records of the topics are not copied: a point refers to the

@@ -14,7 +14,9 @@ import (
 // indexVerifier compares the index files of a segment with its batches, which it must see in order. It reports only
 // the defects that can make a lookup wrong or slow, so it accepts the entries of all versions of Apache Kafka.
 type indexVerifier struct {
-	segment  *Segment
+	base kafka.Offset
+	// path returns the name of the index with a suffix.
+	path     func(suffix string) string
 	written  Written
 	logStart kafka.Offset
 	// offsets, times and aborted hold the entries that no batch has matched yet.
@@ -32,7 +34,8 @@ type indexVerifier struct {
 
 func (s *Segment) newIndexVerifier(x Written, logStart kafka.Offset) (*indexVerifier, error) {
 	v := &indexVerifier{
-		segment:      s,
+		base:         s.base,
+		path:         s.path,
 		written:      x,
 		logStart:     logStart,
 		largest:      record.NoTimestamp,
@@ -74,7 +77,16 @@ func (s *Segment) readEntries(h *handle, suffix string, width int, n int32) ([]b
 
 // visit checks the entries that refer to a batch.
 func (v *indexVerifier) visit(h header, b []byte) error {
-	base := v.segment.base
+	v.visitEntries(h)
+	if h.magic == record.Magic && record.Batch(b).IsTransactional() {
+		v.visitTransactional(record.Batch(b))
+	}
+	return nil
+}
+
+// visitEntries is the part of visit for the offset index and the time index.
+func (v *indexVerifier) visitEntries(h header) {
+	base := v.base
 	for ; len(v.offsets) >= offsetEntrySize; v.offsets = v.offsets[offsetEntrySize:] {
 		e := parseOffsetEntry(v.offsets)
 		if int64(e.position) > h.position {
@@ -99,10 +111,6 @@ func (v *indexVerifier) visit(h header, b []byte) error {
 		}
 		v.indexed = e.timestamp
 	}
-	if h.magic == record.Magic && record.Batch(b).IsTransactional() {
-		v.visitTransactional(record.Batch(b))
-	}
-	return nil
 }
 
 // visitTransactional checks that a batch has an entry in the transaction index if it aborts a transaction. The entry
@@ -154,7 +162,7 @@ func IsAbortMarker(b record.Batch) bool {
 
 // finish checks the entries that remain after the last batch.
 func (v *indexVerifier) finish() {
-	base := v.segment.base
+	base := v.base
 	if len(v.offsets) >= offsetEntrySize {
 		v.fail(&v.indexErr, IndexSuffix, base+kafka.Offset(parseOffsetEntry(v.offsets).relative))
 	}
@@ -171,6 +179,44 @@ func (v *indexVerifier) finish() {
 
 func (v *indexVerifier) fail(first *error, suffix string, offset kafka.Offset) {
 	if *first == nil {
-		*first = fmt.Errorf("%s does not match the records at offset %d", v.segment.path(suffix), offset)
+		*first = fmt.Errorf("%s does not match the records at offset %d", v.path(suffix), offset)
 	}
+}
+
+// IndexCheck compares the offset index and the time index of a closed segment with its batches, by the rules for local
+// segments. It accepts an index that lacks entries, unless the time index then ends before the largest timestamp.
+type IndexCheck struct {
+	verifier indexVerifier
+	size     int64
+}
+
+// NewIndexCheck returns an IndexCheck for a segment with the offsets [base, end).
+func NewIndexCheck(offsets, times []byte, base, end kafka.Offset) *IndexCheck {
+	c := &IndexCheck{verifier: indexVerifier{
+		base: base, path: func(suffix string) string { return "the " + suffix + " file" },
+		written: Written{next: end, sealed: true}, offsets: offsets, times: times,
+		largest: record.NoTimestamp, indexed: record.NoTimestamp,
+	}}
+	if len(offsets)%offsetEntrySize != 0 || len(times)%timeEntrySize != 0 {
+		c.verifier.indexErr = errors.New("its last entry is incomplete")
+	}
+	if len(times) >= timeEntrySize && parseTimeEntry(times) == (timeEntry{}) {
+		c.verifier.times = times[timeEntrySize:] // See newIndexVerifier.
+	}
+	return c
+}
+
+// Add checks the entries for the next batches of the segment, which must come from a Stream.
+func (c *IndexCheck) Add(batches []byte) {
+	headers(batches, func(h header) {
+		h.position += c.size
+		c.verifier.visitEntries(h)
+	})
+	c.size += int64(len(batches))
+}
+
+// Finish returns the first defect. It must be called after the last batch.
+func (c *IndexCheck) Finish() error {
+	c.verifier.finish()
+	return c.verifier.indexErr
 }

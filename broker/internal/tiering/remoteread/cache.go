@@ -30,7 +30,7 @@ type Options struct {
 	Dir    string
 	Config func() *config.StoreSettings
 	// OnDownload is called after each download of size bytes of records, and OnDamage for each missing or corrupt
-	// object. They must not block.
+	// object. OnDownload must not block. OnDamage is called without locks, and may read the store.
 	OnDownload func(p remotemeta.Partition, size int64, err error)
 	OnDamage   func(p remotemeta.Partition, s *remotemeta.Segment, err error)
 	// Admission paces the downloads of records.

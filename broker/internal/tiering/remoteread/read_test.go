@@ -305,3 +305,32 @@ func TestRepairedObjectIsDownloadedAgain(t *testing.T) {
 		}
 	})
 }
+
+func TestVerifyComparesTheIndexesWithTheRecords(t *testing.T) {
+	for uploader, epoch := range map[string]kafka.LeaderEpoch{"Kafka": kafka.NoLeaderEpoch, "Moldau": 0} {
+		bubble.Test(t, func(t *testing.T) {
+			f := newFixture(t, 1, 50)
+			f.opts.OnDamage = func(remotemeta.Partition, *remotemeta.Segment, error) {}
+			piece, _ := f.log.View.At(0)
+			piece.UploaderEpoch, piece.FirstEpoch = epoch, record.NewOptions(0).LeaderEpoch
+			s, err := f.Open(t.Context(), f.log.Partition, piece.Segment)
+			if err == nil {
+				err = s.verifyRecords(t.Context())
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			key := f.opts.Layout.Keys(f.log.Partition, piece.Segment)[1].Name
+			intact, _ := f.store.Get(key)
+			// The object ends with the time index.
+			for index, position := range map[string]int{"offset index": 7, "time index": len(intact) - 5} {
+				damaged := bytes.Clone(intact)
+				damaged[position] ^= 2
+				f.store.Put(key, damaged)
+				if err := s.verifyRecords(t.Context()); !IsDamage(err) {
+					t.Errorf("%s by %s: got %v, want damage", index, uploader, err)
+				}
+			}
+		})
+	}
+}

@@ -1,6 +1,7 @@
 package remoteread
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -32,6 +33,11 @@ func damaged(what string, err error) error {
 
 // Checksum returns the checksum of an index for remotemeta.Segment.
 func Checksum(index []byte) uint32 { return crc32.Checksum(index, crc32.MakeTable(crc32.Castagnoli)) }
+
+// IndexInterval replaces index.interval.bytes for remote segments. Their indexes are held in memory, and reads depend
+// on them to stay small, so a topic must not be able to make them very dense or very sparse. The value is part
+// of the format, because Verify rebuilds the indexes.
+const IndexInterval = 4 << 10
 
 // Segment reads one remote segment without caching it. Its methods block, and report damage to Options.OnDamage.
 type Segment struct {
@@ -80,6 +86,8 @@ func (s *Segment) index(ctx context.Context, kind layout.Index, parse func([]byt
 }
 
 var indexNames = map[layout.Index]string{
+	layout.OffsetIndex:      "offset index",
+	layout.TimeIndex:        "time index",
 	layout.TxnIndex:         "transaction index",
 	layout.LeaderEpochs:     "leader epoch checkpoint",
 	layout.ProducerSnapshot: "producer snapshot",
@@ -152,17 +160,49 @@ func (s *Segment) Batches(
 	return err
 }
 
-// Verify downloads the whole segment and verifies all its checksums.
+// Verify downloads the whole segment and verifies all its checksums and indexes.
 func (s *Segment) Verify(ctx context.Context) error {
 	_, abortedErr := s.Aborted(ctx)
 	_, historyErr := s.History(ctx)
 	_, producersErr := s.Producers(ctx)
-	// Verify the chunks one by one, because that also verifies the entries of the offset index that reads depend on.
-	table, err := s.chunkTable(ctx)
-	for n := 0; err == nil && n < s.cache.numChunks(s.Segment); n++ {
-		err = s.stream(ctx, Purpose{Kind: admission.Scrub}, table.span(n), func([]byte) error { return nil })
+	return errors.Join(s.verifyRecords(ctx), abortedErr, historyErr, producersErr)
+}
+
+// verifyRecords verifies the batches, and compares them with the offset index and the time index, which have no
+// checksums. Indexes by Moldau must equal those that it builds again. The settings that Apache Kafka used are unknown,
+// so its indexes may lack entries.
+func (s *Segment) verifyRecords(ctx context.Context) error {
+	offsets, offsetsErr := s.index(ctx, layout.OffsetIndex, nil)
+	times, timesErr := s.index(ctx, layout.TimeIndex, nil)
+	if err := errors.Join(offsetsErr, timesErr); err != nil {
+		return err
 	}
-	return errors.Join(err, abortedErr, historyErr, producersErr)
+	builder := segment.IndexBuilder{Base: s.Start, Interval: IndexInterval}
+	check := segment.NewIndexCheck(offsets, times, s.Start, s.End)
+	add := func(batches []byte) error {
+		builder.Add(batches)
+		check.Add(batches)
+		return nil
+	}
+	// Verify the chunks one by one, as consumers read them.
+	table := chunkTable{segment: s, starts: segment.Boundaries(offsets, s.Start, int64(s.Size), s.cache.chunkSize)}
+	for n := range s.cache.numChunks(s.Segment) {
+		if err := s.stream(ctx, Purpose{Kind: admission.Scrub}, table.span(n), add); err != nil {
+			return err
+		}
+	}
+	errDiffers := errors.New("it does not match the records")
+	switch wantOffsets, wantTimes := builder.Finish(); {
+	case !s.ByMoldau():
+		if err := check.Finish(); err != nil {
+			return s.report(damaged("index", err))
+		}
+	case !bytes.Equal(offsets, wantOffsets):
+		return s.report(damaged(indexNames[layout.OffsetIndex], errDiffers))
+	case !bytes.Equal(times, wantTimes):
+		return s.report(damaged(indexNames[layout.TimeIndex], errDiffers))
+	}
+	return nil
 }
 
 // span is a range of a segment that consists of whole batches.
