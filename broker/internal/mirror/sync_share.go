@@ -148,7 +148,8 @@ func (r *round) copyShareConfigs(ctx context.Context, selects func(name string, 
 		err := cmp.Or(requestErr, sourceError(resource.ErrorCode))
 		if err == nil && !maps.Equal(wanted, local) {
 			var found map[string]string
-			if found, err = localTopics(); found[name] != "" {
+			found, err = localTopics()
+			if found[name] != "" {
 				err = kafka.Errorf(kerr.PolicyViolation, "the group also consumes the local topic %s; exclude it "+
 					"from the mirror, or give it the same settings as in the source", found[name])
 			} else if err == nil {
@@ -178,7 +179,8 @@ func translateShareConfigs(
 	}
 	author := local[config.DeadLetterAuthorKey]
 	if wanted[config.DeadLetterAuthorKey] == "" && author != "" && config.ParseAuthor(author).MirroredTopics() == nil {
-		if wanted[config.DeadLetterAuthorKey] = author; !maps.Equal(wanted, local) {
+		wanted[config.DeadLetterAuthorKey] = author
+		if !maps.Equal(wanted, local) {
 			delete(wanted, config.DeadLetterAuthorKey)
 		}
 	}

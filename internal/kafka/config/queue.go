@@ -81,7 +81,8 @@ const (
 // CopyTarget reports whether a topic setting makes the brokers copy the topic's records. target is the topic that
 // receives them, or "" for a table.
 func CopyTarget(name, value string) (target string, copies bool) {
-	switch value = javaTrim(value); name {
+	value = javaTrim(value)
+	switch name {
 	case DelayTargetKey:
 		return value, value != ""
 	case "iceberg.enable":
