@@ -53,9 +53,9 @@ var backupKeys = []Key{
 	},
 	{
 		Name: "moldau.restore.skip.damaged", Type: Boolean, Default: false, Importance: Low, MoldauOnly: true,
-		Doc: "Whether a restore drops the last segments of a partition if their indexes are missing or damaged. " +
-			"Otherwise, the restore waits until the objects have been repaired. The setting also lets a diskless " +
-			"partition that has lost all its replicas give up the records that it cannot recover.",
+		Doc: "Whether a restore drops the last segments of a partition if their indexes are damaged, and a diskless " +
+			"partition that has lost all replicas drops the records that it cannot recover. Otherwise, both wait " +
+			"for a repair.",
 	},
 }
 

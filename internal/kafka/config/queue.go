@@ -66,9 +66,9 @@ var queueGroupKeys = []Key{
 	},
 	{
 		Name: DeadLetterAuthorKey, Type: String, Default: "", Importance: Low, MoldauOnly: true,
-		Doc: "The client with whose permissions the group's dead letters are written. If the controller has an " +
-			"authorizer, it sets this key together with the dead-letter topic. Only this client may change the " +
-			"group's other settings. Setting the key to any value makes you the author.",
+		Doc: "The client with whose permissions dead letters are written. With an authorizer, the controller sets " +
+			"it together with the dead-letter topic. Only that client may change the group's settings. Set any " +
+			"value to become the author.",
 	},
 }
 
