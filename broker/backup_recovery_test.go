@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -175,12 +176,16 @@ func TestRecoveryLeavesARunningTransactionOpen(t *testing.T) {
 			}
 			producer := n.client(opts...)
 			transact(t, producer, "credit", "open", 2)
+			// Only a journal entry from a later millisecond proves that no other transaction has begun since.
+			began := time.Now()
+			must.Eventually(t, "a millisecond passes", func() bool { return time.Since(began) > time.Millisecond })
+			n.produce("credit", 0, 1)
 			n.stopAndLose("credit")
 			n.start()
-			n.produce("credit", 0, 1)
+			n.produce("credit", 1, 1)
 			endTransaction(t, producer, kgo.TryCommit)
-			if got := readCommitted(t, n.client, "credit"); len(got) != 3 {
-				t.Errorf("got %d committed records, want 3", len(got))
+			if got := readCommitted(t, n.client, "credit"); len(got) != 4 {
+				t.Errorf("got %d committed records, want 4", len(got))
 			}
 		})
 	}

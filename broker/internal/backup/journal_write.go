@@ -219,7 +219,7 @@ func (s *Service) tierEnd(r *replica.Replica) (end kafka.Offset) {
 // writeRoundLocked brings the journal up to the high watermarks, and records the result for JournalStatus.
 func (s *Service) writeRoundLocked(ctx context.Context, isFinal bool) error {
 	s.updateCursorsLocked()
-	round := journalRound{Service: s, advanced: map[*cursor]cursor{}}
+	round := journalRound{Service: s, advanced: map[*cursor]cursor{}, readAfter: time.Now()}
 	err := round.run(ctx, isFinal)
 	switch {
 	case err == nil:
@@ -238,6 +238,8 @@ type journalRound struct {
 	*Service
 	entries []journal.Entry
 	size    int
+	// readAfter is a time before the entries were read.
+	readAfter time.Time
 	// advanced holds the values that the cursors get when the entries are stored.
 	advanced map[*cursor]cursor
 }
@@ -298,7 +300,7 @@ func (r *journalRound) store(ctx context.Context) error {
 	defer cancel()
 	image := r.opts.Replicas.Image()
 	object := journal.Object{
-		Cluster: r.journalCluster(image.Restore()), Broker: r.opts.NodeID, TimeMs: time.Now().UnixMilli(),
+		Cluster: r.journalCluster(image.Restore()), Broker: r.opts.NodeID, TimeMs: r.readAfter.UnixMilli(),
 		NextProducerID: image.NextProducerID(), Entries: r.entries,
 	}
 	r.writer.sequence++
@@ -322,6 +324,7 @@ func (r *journalRound) store(ctx context.Context) error {
 	}
 	clear(r.advanced)
 	r.entries, r.size = nil, 0
+	r.readAfter = time.Now()
 	return nil
 }
 

@@ -35,7 +35,7 @@ type Cluster struct {
 type Object struct {
 	Cluster Cluster
 	Broker  kafka.NodeID
-	// TimeMs is the broker's time in Unix milliseconds. Only reports use it.
+	// TimeMs is the broker's time in Unix milliseconds, taken before it read the entries.
 	TimeMs         int64
 	NextProducerID kafka.ProducerID
 	Entries        []Entry

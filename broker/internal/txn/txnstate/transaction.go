@@ -100,7 +100,7 @@ func (t *Transaction) IsRunning(p Producer, tp kafka.TopicPartition, openAtMs in
 	case t.State == PrepareCommit && (t.Version >= V2 || t.isKept()):
 		return t.follows(p)
 	default:
-		return t.Producer == p && (t.Version >= V2 || t.StartMs <= openAtMs)
+		return t.Producer == p && (t.Version >= V2 || t.StartMs < openAtMs)
 	}
 }
 
