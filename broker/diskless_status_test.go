@@ -29,6 +29,9 @@ func TestMetricsAndTrafficCountTheRecordsOfDisklessTopics(t *testing.T) {
 	if clicks.BytesIn < 1000 || clicks.BytesOut < clicks.BytesIn || clicks.Batches == 0 || clicks.PeriodMs > 3_600_000 {
 		t.Errorf("the traffic is %+v", clicks)
 	}
+	must.Eventually(t, "the leader has loaded the state of the tier", func() bool {
+		return n.scrape().has("moldau_diskless_partitions", "topic", "clicks")
+	})
 	s := n.scrape()
 	s.want(1, "moldau_diskless_partitions", "topic", "clicks")
 	s.want(0, "moldau_diskless_failing", "operation", "upload")
