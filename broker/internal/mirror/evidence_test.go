@@ -14,6 +14,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/proptest"
 	"moldau.dev/moldau/internal/base/verdict"
+	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
@@ -90,6 +91,18 @@ func TestLocalAuthorDoesNotSignTheSourcesSettings(t *testing.T) {
 		})
 		if got := merged[config.DeadLetterAuthorKey]; got != want {
 			t.Errorf("with %s in the source, the author is %q, want %q", topic, got, want)
+		}
+	}
+}
+
+func TestOnlyReplicatedRecordsDateTheLag(t *testing.T) {
+	var r replication
+	for _, step := range []struct{ end, highWatermark, want kafka.Offset }{
+		{5, 5, 5}, {10, 5, 5}, {15, 5, 5}, {20, 12, 10}, {25, 19, 10}, {25, 25, 25},
+	} {
+		r.update(progress{end: step.end}, step.highWatermark)
+		if r.committed.end != step.want {
+			t.Errorf("after %+v, the lag is dated by the log up to offset %d", step, r.committed.end)
 		}
 	}
 }

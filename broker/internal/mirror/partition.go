@@ -53,6 +53,7 @@ type partition struct {
 	emptyAt time.Time
 	// lastWritten is the timestamp of the last batch. The records that are missing were written after it.
 	lastWritten time.Time
+	replication replication
 	deletes     deleteWatch
 
 	// isr holds the source's in-sync replicas from the lookup at locatedAt. needsLookup requests another lookup.
@@ -93,16 +94,36 @@ func (t *task) do(step func() error) error {
 }
 
 // observe updates completeAt from the worker's last response, which has omitted the partition if it was unchanged. That
-// response counts only for the time up to the last confirmation of the source's leader.
+// response counts only for the time up to the last confirmation of the source's leader. It also updates replication.
 func (p *partition) observe() {
-	if !p.isCopying || p.replica.Log().LogEndOffset() < p.sourceEnd {
-		return
+	log := p.replica.Log()
+	if p.isCopying && log.LogEndOffset() >= p.sourceEnd {
+		atMs := p.task.worker.currentAtMs.Load()
+		if len(p.isr) > 1 || p.needsLookup {
+			atMs = min(atMs, p.isLeader.AtMs)
+		}
+		p.completeAt = latest(p.completeAt, time.UnixMilli(atMs))
 	}
-	atMs := p.task.worker.currentAtMs.Load()
-	if len(p.isr) > 1 || p.needsLookup {
-		atMs = min(atMs, p.isLeader.AtMs)
+	p.replication.update(progress{log.LogEndOffset(), p.completeAt, p.lastWritten}, log.HighWatermark())
+}
+
+// progress holds the fields of a partition with these names, from the time at which its log ended at end.
+type progress struct {
+	end                     kafka.Offset
+	completeAt, lastWritten time.Time
+}
+
+// replication follows the progress of the records below the high watermark. A status must not count the others, because
+// a leader that has lost its followers goes on copying.
+type replication struct{ committed, pending progress }
+
+func (r *replication) update(current progress, highWatermark kafka.Offset) {
+	switch {
+	case current.end <= highWatermark:
+		r.committed, r.pending = current, current
+	case r.pending.end <= highWatermark:
+		r.committed, r.pending = r.pending, current
 	}
-	p.completeAt = latest(p.completeAt, time.UnixMilli(atMs))
 }
 
 func latest(a, b time.Time) time.Time {
@@ -261,7 +282,9 @@ func (p *partition) describe(status *mirrortag.Partition) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.observe()
-	status.SourceEnd, status.CompleteAtMs = int64(p.sourceEnd), max(p.completeAt.UnixMilli(), 0)
+	committed := p.replication.committed
+	status.End = max(status.End, int64(min(committed.end, p.replica.Log().HighWatermark())))
+	status.SourceEnd, status.CompleteAtMs = int64(p.sourceEnd), max(committed.completeAt.UnixMilli(), 0)
 	switch {
 	case p.durable.Halt != "":
 		status.Halt, status.Error = p.durable.Halt, p.durable.Error
@@ -277,7 +300,7 @@ func (p *partition) describe(status *mirrortag.Partition) {
 	case status.End >= status.SourceEnd:
 		status.Lag = mirrortag.Lag{}
 	default:
-		since := latest(p.completeAt, p.lastWritten)
+		since := latest(committed.completeAt, committed.lastWritten)
 		if since.UnixMilli() <= 0 {
 			since = p.mirror.started
 		}
