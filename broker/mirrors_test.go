@@ -231,3 +231,18 @@ func TestCycleWithARecopyKeepsGroupsAndOffersNoDuplicates(t *testing.T) {
 	west.offloadOrders()
 	forth.failback(false, 0)
 }
+
+func TestRecoveredCopyKeepsTheLeaderEpochsOfItsSource(t *testing.T) {
+	t.Parallel()
+	east, west := startTieredNode(t, memstore.New()), startLosingNode(t, nil, "other")
+	east.createTopic("orders", 1, map[string]*string{"diskless.enable": new("true")})
+	east.produce("orders", 0, 1)
+	startTestMirror(west.testNode, east).await(1, "")
+	west.stopAndLose("orders")
+	west.start()
+	east.produce("orders", 1, 2)
+	newTestMirror(west.testNode, east).await(3, "")
+	if epoch, _ := west.firstLog("orders").EpochForOffset(2); epoch != 0 {
+		t.Errorf("the copy has assigned the source's last record to the leader epoch %d, want 0", epoch)
+	}
+}

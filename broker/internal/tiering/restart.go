@@ -234,7 +234,11 @@ func (t *term) recoverLeader(ctx context.Context) error {
 	t.reportLostReferences(formerEnd)
 	var epochStart kafka.Offset
 	err = t.replica.ChangeLog(func(l *storage.Log) (err error) {
-		if epochStart, err = l.Lead(t.epoch); err != nil {
+		lead, mirrored := l.Lead, t.m.opts.Replicas.Image().MirroredTopic(t.id.Topic)
+		if mirrored.State.IsReadOnly() && !mirrored.EndsLocalTransactions() {
+			lead = l.LeadMirror // The source's batches have lower epochs.
+		}
+		if epochStart, err = lead(t.epoch); err != nil {
 			return err
 		}
 		return t.abortOpenTransactions(ctx, l, running)
