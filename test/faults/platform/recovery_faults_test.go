@@ -150,7 +150,7 @@ func (r *recovery) eraseUnobserved() {
 	r.standby.awaitReady()
 }
 
-// expireOldRecords gives a topic a short retention for a while. The mirror copies that setting.
+// expireOldRecords shortens the retention of a topic for a while. The mirror copies that setting.
 func (r *recovery) expireOldRecords() {
 	const retention = 15 * time.Second
 	topic := pick(r.platform, consumedTopics...)
