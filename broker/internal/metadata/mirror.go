@@ -54,6 +54,11 @@ type MirroredTopic struct {
 	RewindsGroups bool `json:"rewindsGroups,omitempty"`
 }
 
+// AppendsLocally reports whether the topic's leaders append batches of their own, instead of those of a source.
+func (t *MirroredTopic) AppendsLocally() bool {
+	return !t.State.IsReadOnly() || t.EndsLocalTransactions()
+}
+
 // EndsLocalTransactions reports whether the topic accepts the markers of local transactions although it is read-only.
 // A failback compares the logs only after these transactions have ended.
 func (t *MirroredTopic) EndsLocalTransactions() bool {

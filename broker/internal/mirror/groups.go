@@ -90,13 +90,14 @@ func (s *Service) findConsumers(
 	}
 	consumers, offsets := map[string][]string{}, map[string][]metadata.KeptOffsets{}
 	if len(args.Topics) > 0 {
-		for _, r := range callBrokers(ctx, s, image.UnfencedBrokers(), LocalGroups, args, s.LocalGroups) {
-			if err := cmp.Or(r.err, checkGroupCoordinators(image)); err != nil {
-				return nil, unavailable(fmt.Errorf("cannot read the local groups: %w", err))
-			}
+		all, err := s.gatherGroups(ctx, image, args)
+		if err != nil {
+			return nil, err
+		}
+		for _, g := range all {
 			for _, topic := range args.Topics {
-				consumers[topic] = append(consumers[topic], r.result.Consumers[topic]...)
-				offsets[topic] = append(offsets[topic], r.result.Offsets[topic]...)
+				consumers[topic] = append(consumers[topic], g.Consumers[topic]...)
+				offsets[topic] = append(offsets[topic], g.Offsets[topic]...)
 			}
 		}
 	}
@@ -111,14 +112,25 @@ func (s *Service) findConsumers(
 // findLocalQueues returns, by share group, a topic that the group consumes and that does not belong to a mirror.
 func (s *Service) findLocalQueues(ctx context.Context, mirror string) (map[string]string, error) {
 	image, found := s.image(), map[string]string{}
-	args := GroupsArgs{MetadataOffset: image.Offset(), QueuesOutside: mirror}
+	all, err := s.gatherGroups(ctx, image, GroupsArgs{MetadataOffset: image.Offset(), QueuesOutside: mirror})
+	if err != nil {
+		return nil, err
+	}
+	for _, g := range all {
+		maps.Copy(found, g.Queues)
+	}
+	return found, nil
+}
+
+// gatherGroups returns each broker's result of LocalGroups. It fails if some groups may be missing.
+func (s *Service) gatherGroups(ctx context.Context, image *metadata.Image, args GroupsArgs) (all []Groups, _ error) {
 	for _, r := range callBrokers(ctx, s, image.UnfencedBrokers(), LocalGroups, args, s.LocalGroups) {
 		if err := cmp.Or(r.err, checkGroupCoordinators(image)); err != nil {
 			return nil, unavailable(fmt.Errorf("cannot read the local groups: %w", err))
 		}
-		maps.Copy(found, r.result.Queues)
+		all = append(all, r.result)
 	}
-	return found, nil
+	return all, nil
 }
 
 // prepareGroups moves the offsets of the local groups out of the records that frozen topics are about to discard. It

@@ -32,7 +32,7 @@ func (r *Replica) lead(epoch kafka.LeaderEpoch, mirrored *metadata.MirroredTopic
 	r.writeMu.RLock()
 	defer r.writeMu.RUnlock()
 	log, image, tp := r.Log(), r.manager.Image(), r.TopicPartition()
-	appendsLocally := mirrored == nil || mirrored.State == mirrortag.Stopped || mirrored.EndsLocalTransactions()
+	appendsLocally := mirrored == nil || mirrored.AppendsLocally()
 	switch {
 	case mirrored == nil, appendsLocally && mirrored.OwnEpoch == 0:
 		return log.Lead(epoch)

@@ -36,14 +36,10 @@ func (l *Log) MayBeCompactedFrom(offset kafka.Offset) bool {
 // StableOffsetAt returns the last stable offset that the log had when it ended at a batch boundary. It returns the log
 // start offset if the log has offloaded records, because a transaction may have begun in them.
 func (l *Log) StableOffsetAt(end kafka.Offset) (kafka.Offset, error) {
-	if start := l.LogStartOffset(); start < l.LocalLogStartOffset() {
-		return start, nil
+	if l.HasOffloaded() {
+		return l.LogStartOffset(), nil
 	}
-	snapshot, err := l.ProducersAt(end, ProducerSnapshot{})
-	if err != nil {
-		return 0, err
-	}
-	state, err := producerstate.FromSnapshot(l.tp, l.dir.env.producerConfig, snapshot.Data, l.dir.env.nowMs())
+	state, err := l.producerStateAt(end)
 	if err != nil {
 		return 0, err
 	}

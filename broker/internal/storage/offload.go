@@ -242,6 +242,15 @@ func (l *Log) ProducersAt(offset kafka.Offset, known ProducerSnapshot) (Producer
 	return ProducerSnapshot{Offset: offset, Data: state.Snapshot()}, nil
 }
 
+// producerStateAt is like ProducersAt, but returns the decoded state.
+func (l *Log) producerStateAt(offset kafka.Offset) (*producerstate.Manager, error) {
+	snapshot, err := l.ProducersAt(offset, ProducerSnapshot{})
+	if err != nil {
+		return nil, err
+	}
+	return producerstate.FromSnapshot(l.tp, l.dir.env.producerConfig, snapshot.Data, l.dir.env.nowMs())
+}
+
 // replayInto applies the batches in the offset range [from, end) to a producer state.
 func (l *Log) replayInto(state *producerstate.Manager, from, end kafka.Offset) error {
 	list := l.segmentList()
@@ -284,11 +293,7 @@ func (l *Log) ReportCorruption(err error) error {
 // offloadedPart describes the records below the local log start offset.
 func (l *Log) offloadedPart() (Offloaded, error) {
 	o := Offloaded{Start: l.LogStartOffset(), End: l.LocalLogStartOffset(), Epochs: l.Epochs()}
-	producers, err := l.ProducersAt(o.End, ProducerSnapshot{})
-	if err != nil {
-		return o, err
-	}
-	state, err := producerstate.FromSnapshot(l.tp, l.dir.env.producerConfig, producers.Data, l.dir.env.nowMs())
+	state, err := l.producerStateAt(o.End)
 	if err != nil {
 		return o, err
 	}

@@ -235,7 +235,7 @@ func (t *term) recoverLeader(ctx context.Context) error {
 	var epochStart kafka.Offset
 	err = t.replica.ChangeLog(func(l *storage.Log) (err error) {
 		lead, mirrored := l.Lead, t.m.opts.Replicas.Image().MirroredTopic(t.id.Topic)
-		if mirrored.State.IsReadOnly() && !mirrored.EndsLocalTransactions() {
+		if !mirrored.AppendsLocally() {
 			lead = l.LeadMirror // The source's batches have lower epochs.
 		}
 		if epochStart, err = lead(t.epoch); err != nil {
