@@ -141,11 +141,13 @@ func TestFetchQuotaOnlySlowsAnInstanceDown(t *testing.T) {
 		defer s.stop()
 		s.threads = 1
 		must.OK(t, quotatest.LimitFetches(t.Context(), s.client, "app", 1000))
-		for range 12 {
+		// Each broker has its own quota, so the fullest partition determines how long the run takes.
+		producer := s.brokers.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		for i := range int32(12) {
 			key := make([]byte, 15_000)
 			cryptorand.Read(key) // The quota counts compressed bytes.
-			r := &kgo.Record{Topic: "words", Key: key, Value: []byte("tea")}
-			must.OK(t, s.client.ProduceSync(t.Context(), r).FirstErr())
+			r := &kgo.Record{Topic: "words", Partition: i % 3, Key: key, Value: []byte("tea")}
+			must.OK(t, producer.ProduceSync(t.Context(), r).FirstErr())
 			s.words["tea"]++
 		}
 		s.machines = []*machine{s.start("m0", newDisk())}

@@ -4,6 +4,7 @@ package nodes
 
 import (
 	"context"
+	"encoding/binary"
 	"fmt"
 	"net"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/sim"
 	"moldau.dev/moldau/internal/base/bubble"
@@ -169,8 +171,19 @@ func TestBlockedDiskDoesNotLookLikeAFrozenBroker(t *testing.T) {
 	})
 }
 
-// The producer's metadata requests cannot go to the frozen broker here. That would cost it further timeouts, which no
-// broker can prevent.
+// connWithoutMetadata is a client's connection on which Metadata requests fail at once. franz-go writes each request in
+// one call.
+type connWithoutMetadata struct{ net.Conn }
+
+func (c connWithoutMetadata) Write(request []byte) (int, error) {
+	if kmsg.Key(binary.BigEndian.Uint16(request[4:])) == kmsg.Metadata {
+		return 0, &net.OpError{Op: "write", Net: "tcp", Err: syscall.ECONNRESET}
+	}
+	return c.Conn.Write(request)
+}
+
+// The producer's metadata requests cannot go to the frozen broker here, on a new connection or on an open one. That
+// would cost it further timeouts, which no broker can prevent.
 func TestFranzGoFindsTheNewLeaderWithoutWaitingForItsTimeout(t *testing.T) {
 	runFrozen(t, "producer", layout{roles: "xxx"}, func(t *testing.T, c *livenessTest) {
 		victim := c.leader("t", 0)
@@ -181,10 +194,15 @@ func TestFranzGoFindsTheNewLeaderWithoutWaitingForItsTimeout(t *testing.T) {
 		refused, refuse := context.WithCancel(c.ctx)
 		defer refuse()
 		dial := func(ctx context.Context, network, address string) (net.Conn, error) {
-			if refused.Err() != nil && !slices.Contains(addresses, address) {
+			isVictim := !slices.Contains(addresses, address)
+			if isVictim && refused.Err() != nil {
 				return nil, &net.OpError{Op: "dial", Net: network, Err: syscall.ECONNREFUSED}
 			}
-			return c.clientHosts[0].DialContext(ctx, network, address)
+			conn, err := c.clientHosts[0].DialContext(ctx, network, address)
+			if isVictim && err == nil {
+				conn = connWithoutMetadata{conn}
+			}
+			return conn, err
 		}
 		client, err := kgo.NewClient(kgo.SeedBrokers(addresses...), kgo.Dialer(dial),
 			kgo.RecordPartitioner(kgo.ManualPartitioner()))
