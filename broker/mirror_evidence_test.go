@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
 
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/must"
@@ -272,13 +273,29 @@ func TestFailbackWaitsForTheConsumersOfDiscardedRecords(t *testing.T) {
 	}
 	request := mirrortag.Resume.NewRequest(mirrortag.ResumeArgs{Mirror: east.Mirror, Topics: plan.Topics})
 	_, err := mirrortag.Resume.ResultOf(must.Get(old.Client().Request(t.Context(), request))(t))
-	if !strings.Contains(fmt.Sprint(err), "the group local still consumes") {
+	if !strings.Contains(fmt.Sprint(err), "still has consumers; stop local") {
 		t.Fatalf("got %v, want a refusal", err)
 	}
 	must.OK(t, consumer.CommitRecords(t.Context(), read...))
 	must.OK(t, consumer.LeaveGroupContext(t.Context()))
 	old.follow(active, "late")
 	old.awaitOffset("local", 1)
+}
+
+func TestFailbackNamesTheClientsThatWouldNotNoticeTheTruncation(t *testing.T) {
+	old, active := startFailedOverPair(t, "common")
+	old.Produce("a", "late")
+	withoutEpochs := kversion.Stable()
+	withoutEpochs.SetMaxKeyVersion(kmsg.Fetch.Int16(), 8)
+	for id, versions := range map[string]*kversion.Versions{"old": withoutEpochs, "new": kversion.Stable()} {
+		consumer := old.Client(kgo.ClientID(id), kgo.MaxVersions(versions), kgo.ConsumeTopics("a"))
+		must.OK(t, consumer.PollFetches(t.Context()).Err())
+	}
+	old.mirror(active)
+	plan := must.Get(old.admin.PlanFailback(t.Context(), admin.FailbackRequest{Selection: east}))(t)
+	if got := plan.Topics[0].Consumers; len(got) != 1 || !strings.HasPrefix(got[0], `client "old" at `) {
+		t.Errorf("the plan names the consumers %q", got)
+	}
 }
 
 func TestNamedInternalTopicIsCopiedAndTheOthersAreListed(t *testing.T) {

@@ -212,10 +212,14 @@ func (s *Service) addNewestPoint(ctx context.Context, lost *lostSummary) error {
 	}
 	restoredFrom := s.opts.Replicas.Image().Restore().Point
 	for _, p := range s.opts.Catalog.Points() {
-		if p.Manifest == nil || p.Manifest.ClusterID != s.opts.ClusterID && p.ID != restoredFrom {
-			continue
+		var c *content
+		err := p.Damage
+		if err == nil {
+			if p.Manifest == nil || p.Manifest.ClusterID != s.opts.ClusterID && p.ID != restoredFrom {
+				continue
+			}
+			c, err = readContent(ctx, s.opts.Catalog, p.Manifest)
 		}
-		c, err := readContent(ctx, s.opts.Catalog, p.Manifest)
 		if errors.Is(err, restorepoint.ErrDamaged) {
 			s.opts.Logger.Warn("Checking recovered partitions against an older restore point", "error", err)
 			continue

@@ -26,11 +26,10 @@ func retentionOf(topic *config.Topic) restorepoint.Retention {
 
 // relax calls set with the old value of each setting in which current retains less than old.
 func relax(current, old restorepoint.Retention, set func(name, value string)) {
-	isLower := func(limit, other int64) bool { return limit >= 0 && (other < 0 || limit < other) }
-	if isLower(current.Ms, old.Ms) {
+	if config.RetainsLess(current.Ms, old.Ms) {
 		set("retention.ms", fmt.Sprint(old.Ms))
 	}
-	if isLower(current.Bytes, old.Bytes) {
+	if config.RetainsLess(current.Bytes, old.Bytes) {
 		set("retention.bytes", fmt.Sprint(old.Bytes))
 	}
 	if !strings.Contains(old.Policy, current.Policy) {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -19,8 +20,12 @@ import (
 
 // This file keeps the local groups in their places when a failover or a failback changes the end of a log.
 
-// maxKeptOffsets limits the offsets of one topic that the metadata holds while that topic is copied again.
-const maxKeptOffsets = 100_000
+const (
+	// maxKeptOffsets limits the offsets of one topic that the metadata holds while that topic is copied again.
+	maxKeptOffsets = 100_000
+	// consumerSilence is the time without a fetch after which a consumer counts as stopped.
+	consumerSilence = 10 * time.Second
+)
 
 // GroupsArgs are the arguments of LocalGroups.
 type GroupsArgs struct {
@@ -34,6 +39,7 @@ type GroupsArgs struct {
 
 // Groups describes the groups that one broker coordinates, by topic.
 type Groups struct {
+	// Consumers is as in mirrortag.Difference.
 	Consumers map[string][]string               `json:"consumers"`
 	Offsets   map[string][]metadata.KeptOffsets `json:"offsets"`
 	// Queues holds, by share group, one of its topics that does not belong to the mirror.
@@ -48,7 +54,7 @@ func (s *Service) LocalGroups(ctx context.Context, args GroupsArgs) (g Groups, e
 	if err != nil {
 		return g, err
 	}
-	g.Consumers, err = s.opts.Groups.Subscribers(ctx, args.Topics)
+	g.Consumers, err = s.localConsumers(ctx, args.Topics)
 	if err != nil || len(args.OffsetsOf) == 0 && args.QueuesOutside == "" {
 		return g, err
 	}
@@ -78,6 +84,27 @@ func (s *Service) LocalGroups(ctx context.Context, args GroupsArgs) (g Groups, e
 	return g, err
 }
 
+// localConsumers returns this broker's part of mirrortag.Difference.Consumers for each of the topics.
+func (s *Service) localConsumers(ctx context.Context, topics []string) (map[string][]string, error) {
+	if len(topics) == 0 {
+		return nil, nil
+	}
+	consumers, err := s.opts.Groups.Subscribers(ctx, topics)
+	if err != nil {
+		return nil, err
+	}
+	// A consumer that assigns its partitions itself is not a member of a group.
+	isWanted := selector(topics)
+	for _, r := range s.opts.Replicas.Replicas() {
+		if topic := r.TopicPartition().Topic; isWanted(topic) {
+			for _, c := range r.ConsumersWithoutEpochs(consumerSilence) {
+				consumers[topic] = append(consumers[topic], fmt.Sprintf("client %q at %s", c.ID, c.Host))
+			}
+		}
+	}
+	return consumers, nil
+}
+
 // findConsumers sets the field Consumers of the differences. It also returns the offsets of the topics in offsetsOf.
 func (s *Service) findConsumers(
 	ctx context.Context, image *metadata.Image, differences []mirrortag.Difference, offsetsOf []string,
@@ -104,7 +131,7 @@ func (s *Service) findConsumers(
 	for i := range differences {
 		d := &differences[i]
 		sorts.Sort(consumers[d.Topic])
-		d.Consumers = limitList(consumers[d.Topic])
+		d.Consumers = limitList(slices.Compact(consumers[d.Topic]))
 	}
 	return offsets, nil
 }
@@ -136,7 +163,7 @@ func (s *Service) gatherGroups(ctx context.Context, image *metadata.Image, args 
 // prepareGroups moves the offsets of the local groups out of the records that frozen topics are about to discard. It
 // returns the offsets that must outlast the deletion of a topic.
 //
-// It fails while a group consumes such a topic. A running consumer keeps its position in memory, so it would commit
+// It fails while such a topic has consumers. A running consumer keeps its position in memory, so it would commit
 // that position again, or skip the records that get the discarded offsets.
 func (s *Service) prepareGroups(
 	ctx context.Context, image *metadata.Image, differences []mirrortag.Difference,
@@ -162,8 +189,7 @@ func (s *Service) prepareGroups(
 	}
 	for _, d := range differences {
 		if len(d.Consumers) > 0 {
-			return nil, unavailable(fmt.Errorf("the group %s still consumes the topic %s; stop its members",
-				d.Consumers[0], d.Topic))
+			return nil, unavailable(fmt.Errorf("the topic %s still has consumers; stop %s", d.Topic, d.Consumers[0]))
 		} else if err := limitKeptOffsets(kept[d.Topic], &d); err != nil {
 			return nil, err
 		}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
 )
 
 // The clusters roll their segments at different offsets, so retention leaves two equal logs with different starts. A
@@ -32,16 +32,10 @@ func parseRetention(configs []kmsg.DescribeConfigsResponseResourceConfig, now ti
 	for _, c := range configs {
 		values[c.Name] = *cmp.Or(c.Value, new(string))
 	}
-	policy, hasPolicy := values["cleanup.policy"]
-	r.compacts = strings.Contains(policy, "compact")
-	if hasPolicy && !strings.Contains(policy, "delete") {
-		return r
-	}
-	if ms, err := strconv.ParseInt(values["retention.ms"], 10, 64); err == nil && ms >= 0 {
+	ms, size := config.RetentionLimits(values)
+	r.maxBytes, r.hasMaxBytes, r.compacts = size, size >= 0, strings.Contains(values["cleanup.policy"], "compact")
+	if ms >= 0 {
 		r.expiredBeforeMs = max(now.UnixMilli()-ms, 0)
-	}
-	if size, err := strconv.ParseInt(values["retention.bytes"], 10, 64); err == nil && size >= 0 {
-		r.maxBytes, r.hasMaxBytes = size, true
 	}
 	return r
 }

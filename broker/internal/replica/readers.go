@@ -18,6 +18,7 @@ func (f *Fetch) recordConsumerFetch() {
 	}
 	for i, r := range f.replicas {
 		if got := &f.Results[i]; got.Err == nil && !got.Redirected {
+			f.Consumer.LacksEpoch = f.Partitions[i].CurrentLeaderEpoch < 0
 			r.readers.RecordFetch(&f.Consumer, f.Partitions[i].Offset, got.HighWatermark)
 		}
 	}
@@ -31,6 +32,12 @@ func (f *Fetch) RecordThrottle(delay time.Duration) {
 			r.readers.RecordThrottle(&f.Consumer, delay)
 		}
 	}
+}
+
+// ConsumersWithoutEpochs returns the consumers that have fetched from this replica within the given period, and that
+// would not notice a truncation (KIP-320).
+func (r *Replica) ConsumersWithoutEpochs(period time.Duration) []observed.Client {
+	return r.readers.WithoutEpochs(r.manager.now().Add(-period))
 }
 
 // Observe returns statistics about the consumers of this replica, and about the records that a consumer at the given

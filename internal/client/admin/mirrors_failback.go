@@ -84,7 +84,7 @@ func (cl *Client) PlanFailback(ctx context.Context, req FailbackRequest) (_ *Fai
 	}
 	cl.warnOfRefills(plan.Topics)
 	if err := checkNoConsumers(plan.Topics); err != nil {
-		cl.warnf("%v; stop these groups, or the failback cannot finish", err)
+		cl.warnf("%v; stop them, or the failback cannot finish", err)
 	}
 	if plan.Discards, err = cl.readDiscards(ctx, plan.Topics, nil); err != nil {
 		return nil, err
@@ -155,19 +155,19 @@ func (cl *Client) warnOfRefills(differences []mirrortag.Difference) {
 
 // checkNoConsumers returns an error if a running consumer may have read records that are to be discarded.
 func checkNoConsumers(differences []mirrortag.Difference) error {
-	var groups []string
+	var names []string
 	for _, d := range differences {
-		for _, group := range d.Consumers {
-			groups = append(groups, group+" ("+d.Topic+")")
+		for _, name := range d.Consumers {
+			names = append(names, name+" ("+d.Topic+")")
 		}
 	}
-	if len(groups) == 0 {
+	if len(names) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%w: %s", ErrRunningConsumers, someOf(groups))
+	return fmt.Errorf("%w: %s", ErrRunningConsumers, someOf(names))
 }
 
-// ErrRunningConsumers indicates that a failback waits for the members of local groups to stop.
+// ErrRunningConsumers indicates that a failback waits for local consumers to stop.
 var ErrRunningConsumers = errors.New("running consumers would skip records after the truncation")
 
 func checkNoOriginals(differences []mirrortag.Difference) error {

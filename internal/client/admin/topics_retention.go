@@ -41,9 +41,9 @@ func (cl *Client) expiringRecords(
 	if err != nil {
 		return nil, err
 	}
-	before, after := retentionOf(configValues(entries)), retentionOf(valuesAfter(entries, changes))
-	isLower := func(before, after int64) bool { return after >= 0 && (before < 0 || after < before) }
-	limitsAge, limitsSize := isLower(before.ms, after.ms), isLower(before.bytes, after.bytes)
+	oldMs, oldBytes := config.RetentionLimits(configValues(entries))
+	ms, bytes := config.RetentionLimits(valuesAfter(entries, changes))
+	limitsAge, limitsSize := config.RetainsLess(ms, oldMs), config.RetainsLess(bytes, oldBytes)
 	if !limitsAge && !limitsSize {
 		return nil, nil
 	}
@@ -65,18 +65,18 @@ func (cl *Client) expiringRecords(
 	case offsets == 0:
 		return nil, nil
 	}
-	if now := cl.opts.Now().UnixMilli(); limitsAge && after.ms < now {
-		n, err := cl.countOffsetsBefore(ctx, d, logs, now-after.ms)
+	if now := cl.opts.Now().UnixMilli(); limitsAge && ms < now {
+		n, err := cl.countOffsetsBefore(ctx, d, logs, now-ms)
 		if err != nil {
 			return nil, err
 		}
 		if n > 0 {
 			reasons = append(reasons, fmt.Sprintf("the new retention of %s expires %s",
-				human.Duration(time.Duration(after.ms)*time.Millisecond), human.Count(n, "offset")))
+				human.Duration(time.Duration(ms)*time.Millisecond), human.Count(n, "offset")))
 		}
 	}
 	if limitsSize {
-		reasons = append(reasons, logs.describeExcess(d, after.bytes)...)
+		reasons = append(reasons, logs.describeExcess(d, bytes)...)
 	}
 	return reasons, nil
 }
@@ -115,20 +115,6 @@ func (l *partitionLogs) describeExcess(d kadm.TopicDetail, limit int64) []string
 	return []string{
 		fmt.Sprintf("the new limit of %s per partition expires up to %s", human.Bytes(limit), human.Bytes(excess)),
 	}
-}
-
-// retention holds the limits beyond which a topic deletes records. A negative value means no limit.
-type retention struct{ ms, bytes int64 }
-
-func retentionOf(settings map[string]string) retention {
-	// A delay topic ignores retention.
-	if !strings.Contains(settings[cleanupPolicyKey], "delete") || settings[config.DelayTargetKey] != "" {
-		return retention{-1, -1}
-	}
-	// The cluster has validated the numbers.
-	ms, _ := strconv.ParseInt(strings.TrimSpace(settings[retentionMsKey]), 10, 64)
-	bytes, _ := strconv.ParseInt(strings.TrimSpace(settings[retentionBytesKey]), 10, 64)
-	return retention{ms, bytes}
 }
 
 // valuesAfter returns the effective settings that a topic would have after the changes. A list can have empty items.

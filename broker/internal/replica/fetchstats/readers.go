@@ -34,6 +34,8 @@ type Fetcher struct {
 	Connection     string
 	ClientID, Host string
 	ReadCommitted  bool
+	// LacksEpoch is true if the request has no leader epochs. Such a client cannot detect a truncation (KIP-320).
+	LacksEpoch bool
 	// AtMs is the arrival time of the request, in Unix milliseconds.
 	AtMs int64
 }
@@ -62,6 +64,7 @@ type reader struct {
 	throttle      time.Duration
 	starts        int32
 	readCommitted bool
+	lacksEpoch    bool
 }
 
 // RecordFetch records a fetch at the given offset.
@@ -80,7 +83,7 @@ func (t *Table) RecordFetch(f *Fetcher, offset, highWatermark kafka.Offset) {
 		}
 		*r = reader{connection: f.Connection, client: observed.NewClient(f.ClientID, f.Host)}
 	}
-	r.last, r.readCommitted = sample{f.AtMs, offset}, f.ReadCommitted
+	r.last, r.readCommitted, r.lacksEpoch = sample{f.AtMs, offset}, f.ReadCommitted, f.LacksEpoch
 	if !begins {
 		return
 	}
@@ -125,6 +128,18 @@ func (t *Table) Describe(now time.Time, p *observed.Partition) {
 		}
 		p.Readers = append(p.Readers, o)
 	}
+}
+
+// WithoutEpochs returns the tracked consumers that have fetched without a leader epoch since the given time.
+func (t *Table) WithoutEpochs(since time.Time) (clients []observed.Client) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, r := range t.readers {
+		if r.lacksEpoch && r.last.atMs >= since.UnixMilli() {
+			clients = append(clients, r.client)
+		}
+	}
+	return clients
 }
 
 func (t *Table) findLocked(f *Fetcher) *reader {

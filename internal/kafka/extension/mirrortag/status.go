@@ -231,7 +231,8 @@ type Difference struct {
 	// Verdict is proven if the local topic is a copy of the source's. It may be behind, but has no other records, and
 	// lacks none at its start.
 	Verdict verdict.Verdict `json:"verdict"`
-	// Consumers names the local groups that have members for the topic. It is set only on request, and only if
+	// Consumers names the local groups that have members for the topic, and the clients that are fetching from it
+	// without leader epochs, which cannot detect a truncation (KIP-320). It is set only on request, and only if
 	// MovesConsumers reports true. Resume then fails unless it is empty.
 	Consumers []string `json:"consumers,omitempty"`
 	// ExpiredBeforeMs is the timestamp below which records are older than the source's retention.ms, or 0.
