@@ -113,6 +113,8 @@ func startRecovery(p *platform) *recovery {
 	r.applications = r.startApplications(r.active)
 	r.awaitProtection()
 	for _, s := range r.sites() {
+		// A mirror that excludes these groups does not copy the wildcard's permissions for them.
+		s.command("acls allow CN=%s read --group %s --group %s", applicationUser, s.localGroup(), s.localQueue())
 		s.createShareGroup(s.localQueue())
 		r.startReaders(s)
 	}
