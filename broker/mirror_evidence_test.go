@@ -19,6 +19,7 @@ import (
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
+	"moldau.dev/moldau/moldautest"
 )
 
 func (s *site) set(name, value string) {
@@ -346,6 +347,40 @@ func TestKeysAreComparedIfTheSettingsWereNotWatched(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The cleaner has fixed the tombstone's delete horizon under the old setting, so the new one does not protect it.
+func TestKeysAreComparedAgainIfTheSourceRemovesANeededTombstone(t *testing.T) {
+	source, standby := startPair(t, compacted...)
+	source.put("user", "secret")
+	standby.mirror(source)
+	standby.awaitEnd("a", 1)
+	standby.Broker(1).Stop()
+	source.set("delete.retention.ms", "2000")
+	source.put("other", "x")
+	source.put("other", "x")
+	source.put("user", "")
+	compactUntil := func(offset int64) {
+		must.Eventually(t, "compaction", func() bool {
+			source.put("other", "x")
+			return source.Records("a", 1)[0].Offset >= offset
+		})
+	}
+	compactUntil(2)
+	source.set("delete.retention.ms", "86400000")
+	// The first fetch of the missing records starts the comparison, and the second one follows it.
+	blocked := source.Broker(1).Inject(moldautest.Fault{Disconnect: true, Skip: 1, Match: func(r kmsg.Request) bool {
+		topics := r.(*kmsg.FetchRequest).Topics
+		return len(topics) > 0 && topics[0].Partitions[0].FetchOffset == 1
+	}}, "Fetch")
+	standby.Broker(1).Start()
+	// On a slow machine, the first comparison already misses the tombstone.
+	standby.await("a", "the first comparison", func(p mirrortag.Partition) bool {
+		return blocked.Hits() > 0 || p.Halt != ""
+	})
+	compactUntil(4)
+	blocked.Remove()
+	standby.awaitHalt(mirrortag.MissedDeletes)
 }
 
 func TestDrillWithoutItsSourceIsUnknown(t *testing.T) {

@@ -71,7 +71,7 @@ func TestScanFindsExactlyTheErasedKeys(t *testing.T) {
 		}
 		limit, got := rapid.IntRange(1, 4).Draw(t, "limit"), int64(-1)
 		for from := int64(0); from < math.MaxInt64 && got < 0; {
-			keys := newMissingKeys(limit)
+			keys := newMissingKeys(limit, func(int64) {})
 			if err := keys.scan(cursorOf(local, from), cursorOf(source, from)); err != nil {
 				t.Fatal(err)
 			}

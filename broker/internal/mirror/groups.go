@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -98,7 +99,7 @@ func (s *Service) localConsumers(ctx context.Context, topics []string) (map[stri
 	for _, r := range s.opts.Replicas.Replicas() {
 		if topic := r.TopicPartition().Topic; isWanted(topic) {
 			for _, c := range r.ConsumersWithoutEpochs(consumerSilence) {
-				consumers[topic] = append(consumers[topic], fmt.Sprintf("client %q at %s", c.ID, c.Host))
+				consumers[topic] = append(consumers[topic], fmt.Sprintf("client %q at %s", c.ID, strings.TrimPrefix(c.Host, "/")))
 			}
 		}
 	}

@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"hash/maphash"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/verdict"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
@@ -25,6 +27,10 @@ import (
 // The current value of the setting says nothing about the past, so that argument holds only for the time in which this
 // leader has watched the setting. Otherwise the leader compares the keys of both logs before it passes the hole. As
 // with a halt, nothing is stored: the log ends before the hole until the comparison has succeeded.
+//
+// The source's cleaner decides in advance when it may remove a tombstone or marker (the delete horizon, KIP-534). It
+// can therefore remove one just after the comparison, whatever the setting is by then. The comparison returns the
+// offsets that it has relied on, and is repeated if one of them is missing.
 
 const (
 	// maxUnwatched is the longest time without contact in which the mirror assumes that the settings have not changed.
@@ -58,6 +64,24 @@ type deleteWatch struct {
 	check           keyCheck
 	// keys is proven if the source had the last record of each local key, or a later one.
 	keys verdict.Verdict
+	// needed holds the offsets of the source's tombstones and markers that the last proof has relied on, in order.
+	needed []int64
+}
+
+// lacksNeeded reports whether one of the needed offsets from next up to the end of a batch is not in that batch.
+func (w *deleteWatch) lacksNeeded(next kafka.Offset, b record.Batch) bool {
+	first, _ := slices.BinarySearch(w.needed, int64(next))
+	end, _ := slices.BinarySearch(w.needed, int64(b.NextOffset()))
+	rest := w.needed[first:end]
+	if len(rest) == 0 {
+		return false
+	}
+	for r, err := range b.Records(maxSourceResponse) {
+		if err == nil && len(rest) > 0 && int64(b.Offset(&r)) == rest[0] {
+			rest = rest[1:]
+		}
+	}
+	return len(rest) > 0
 }
 
 func (p *partition) deleteRetention() time.Duration {
@@ -74,8 +98,9 @@ func (p *partition) watchSettings(now time.Time) {
 	w.last, w.lowestRetention = now, min(w.lowestRetention, p.deleteRetention())
 }
 
-// checkHole returns an error unless the log may continue beyond a hole that begins at an offset.
-func (p *partition) checkHole(offset kafka.Offset) error {
+// checkHole returns an error unless the log may continue beyond a hole that begins at an offset, and that ends
+// before or within a batch.
+func (p *partition) checkHole(offset kafka.Offset, b record.Batch) error {
 	w, retention := &p.deletes, p.deleteRetention()
 	// At this time, the log needed no tombstone that the source had removed.
 	safeAt := latest(p.emptyAt, p.completeAt)
@@ -89,6 +114,7 @@ func (p *partition) checkHole(offset kafka.Offset) error {
 			retention.Milliseconds(), offset)
 	case w.keys.Result == verdict.Disproven:
 		return halt(mirrortag.MissedDeletes, "%s", w.keys.Reason)
+	case w.lacksNeeded(offset, b): // Compare the keys again.
 	case safeAt.UnixMilli() >= w.since.UnixMilli() &&
 		(time.Since(safeAt) <= w.lowestRetention || !p.replica.Log().Config().Cleanup.Compact):
 		return nil
@@ -112,42 +138,49 @@ func (l *link) startKeyCheck(ctx context.Context, p *partition) {
 	if p.deletes.check != keysWanted {
 		return
 	}
-	p.deletes.check = keysRunning
+	w, formerLowest := &p.deletes, p.deletes.lowestRetention
+	w.check, w.lowestRetention = keysRunning, p.deleteRetention()
 	l.goroutines.Go(func() {
-		keys, err := l.compareKeys(ctx, p)
-		if err != nil {
-			keys = verdict.Unknownf("%v", err)
-		}
+		keys, needed := l.compareKeys(ctx, p)
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.deletes.check, p.deletes.keys = keysIdle, keys
+		w.check, w.keys = keysIdle, keys
+		if keys.IsProven() {
+			w.needed = needed
+		} else {
+			w.lowestRetention = min(w.lowestRetention, formerLowest)
+		}
 	})
 }
 
-func (l *link) compareKeys(ctx context.Context, p *partition) (none verdict.Verdict, _ error) {
+// compareKeys returns the fields keys and needed of a deleteWatch.
+func (l *link) compareKeys(ctx context.Context, p *partition) (_ verdict.Verdict, needed []int64) {
 	if err := l.service.keyChecks.Acquire(ctx, 1); err != nil {
-		return none, err
+		return verdict.Unknownf("%v", err), nil
 	}
 	defer l.service.keyChecks.Release(1)
 	l.logger.Info("Comparing the keys of a mirrored partition with the source", "partition", p.tp.String())
-	p.mu.Lock()
-	began := time.Now()
-	p.deletes.lowestRetention = p.deleteRetention()
-	p.mu.Unlock()
-	erased, err := l.source.findErased(ctx, p.replica)
+	began, end := time.Now(), int64(p.replica.Log().LogEndOffset())
+	erased, err := l.source.findErased(ctx, p.replica, func(offset int64) {
+		if offset >= end {
+			needed = append(needed, offset)
+		}
+	})
 	switch {
 	case err != nil:
-		return none, err
+		return verdict.Unknownf("%v", err), nil
 	case erased >= 0:
 		return verdict.Disprove(began, "the source has removed the record at offset %d, and has removed its tombstone "+
 			"or transaction marker before the mirror could copy it", erased), nil
 	}
-	return verdict.Prove(began), nil
+	sorts.Sort(needed)
+	return verdict.Prove(began), slices.Compact(needed)
 }
 
 // findErased returns the offset of a local record that is the last one of its key, and for which the source has neither
-// that record nor a later one. It returns -1 if there is none. Nothing may append to the local log meanwhile.
-func (s *source) findErased(ctx context.Context, r *replica.Replica) (int64, error) {
+// that record nor a later one. It returns -1 if there is none. It calls need for each tombstone and marker in the
+// source that the local records depend on. Nothing may append to the local log meanwhile.
+func (s *source) findErased(ctx context.Context, r *replica.Replica, need func(offset int64)) (int64, error) {
 	tp, log := r.TopicPartition(), r.Log()
 	topic, err := s.lookUpTopic(ctx, tp.Topic, fetch.Options{})
 	if err != nil {
@@ -161,12 +194,12 @@ func (s *source) findErased(ctx context.Context, r *replica.Replica) (int64, err
 	if stable.End < end {
 		return -1, errOpenInSource(stable.End)
 	}
-	aborted, unended, err := s.findOutcomes(ctx, r)
+	aborted, unended, err := s.findOutcomes(ctx, r, need)
 	if err != nil || unended >= 0 {
 		return unended, err
 	}
 	for from := start; from < end; {
-		keys := newMissingKeys(maxMissingKeys)
+		keys := newMissingKeys(maxMissingKeys, need)
 		local := localCursor(ctx, r, from, end, aborted)
 		source := sourceCursor(ctx, topic, fetch.Range{Partition: tp.Partition, Start: from, End: stable.End})
 		err := keys.scan(local, source)
@@ -197,9 +230,9 @@ func rangeOf(ctx context.Context, topic *fetch.Topic, partition int32) (fetch.Ra
 
 // findOutcomes looks up the source's next marker for each transaction that is open at the end of the local log. It
 // returns the aborted ones, and the first offset of one for which the source has no marker, or -1. The source must have
-// ended all these transactions.
+// ended all these transactions. need receives the offsets of the markers.
 func (s *source) findOutcomes(
-	ctx context.Context, r *replica.Replica,
+	ctx context.Context, r *replica.Replica, need func(offset int64),
 ) (aborted []abortedTransaction, unended int64, _ error) {
 	open := map[int64]int64{}
 	for _, t := range r.Log().OpenTransactions() {
@@ -226,6 +259,7 @@ func (s *source) findOutcomes(
 		}
 		if first, ok := open[next.ProducerID]; ok && next.Attrs.IsControl() {
 			delete(open, next.ProducerID)
+			need(next.Offset)
 			if marker, err := record.ParseEndTxnMarker(next.Key, next.Value); err != nil {
 				return nil, -1, err
 			} else if !marker.Commit {
@@ -255,10 +289,14 @@ type missingKeys struct {
 	offsets map[int64]int64
 	// resumeAt is the first offset whose key has been left out because of the limit.
 	resumeAt int64
+	// need receives the offset of each tombstone in the source that follows such a record.
+	need func(offset int64)
 }
 
-func newMissingKeys(limit int) *missingKeys {
-	return &missingKeys{seed: maphash.MakeSeed(), limit: limit, offsets: map[int64]int64{}, resumeAt: math.MaxInt64}
+func newMissingKeys(limit int, need func(offset int64)) *missingKeys {
+	return &missingKeys{
+		seed: maphash.MakeSeed(), limit: limit, offsets: map[int64]int64{}, resumeAt: math.MaxInt64, need: need,
+	}
 }
 
 // scan reads both logs to their ends.
@@ -269,7 +307,11 @@ func (m *missingKeys) scan(local, source *cursor) error {
 		case err != nil || ours == nil && theirs == nil:
 			return err
 		case theirs != nil:
-			delete(m.offsets, m.hash(theirs))
+			hash := m.hash(theirs)
+			if _, isMissing := m.offsets[hash]; isMissing && theirs.Value == nil {
+				m.need(theirs.Offset)
+			}
+			delete(m.offsets, hash)
 		case ours.Key == nil: // Compaction drops such a record, so its absence erases nothing.
 		case ours.Value == nil || ours.Offset >= m.resumeAt:
 			delete(m.offsets, m.hash(ours)) // The earlier record of the key does not matter any more.

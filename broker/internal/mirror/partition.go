@@ -223,7 +223,7 @@ func (t *task) apply(got *kmsg.FetchResponseTopicPartition) error {
 	log := t.replica.Log()
 	wasEmpty := log.LogStartOffset() == log.LogEndOffset()
 	if wasEmpty {
-		t.emptyAt, t.deletes.keys = time.Now(), verdict.Verdict{}
+		t.emptyAt, t.deletes.keys, t.deletes.needed = time.Now(), verdict.Verdict{}, nil
 		t.liftHalt()
 	}
 	acceptsHoles := wasEmpty || t.worker.link.definition.Spec.AllowMissedDeletes
@@ -268,7 +268,7 @@ func (t *task) checkBatches(batches []byte, acceptsHoles bool) (size int, _ erro
 			return size, fmt.Errorf("waiting for a leader epoch above the source's epoch %d", b.LeaderEpoch())
 		}
 		if !acceptsHoles && (b.BaseOffset() > next || hasHoles(b)) {
-			if err := t.checkHole(next); err != nil {
+			if err := t.checkHole(next, b); err != nil {
 				return size, err
 			}
 		}
