@@ -70,9 +70,12 @@ func (n *securedNode) setGroup(user string, settings ...string) error {
 		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "workers",
 	}
 	for _, setting := range settings {
-		name, value, _ := strings.Cut(setting, "=")
-		resource.Configs = append(resource.Configs,
-			kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: name, Value: &value})
+		name, value, hasValue := strings.Cut(setting, "=")
+		change := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: name, Value: &value}
+		if !hasValue {
+			change.Op, change.Value = kmsg.IncrementalAlterConfigOpDelete, nil
+		}
+		resource.Configs = append(resource.Configs, change)
 	}
 	req := &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{resource}}
 	resp := must.Get(req.RequestWith(n.t.Context(), n.client(loginAs(user))))(n.t)
@@ -118,6 +121,9 @@ func TestDeadLettersNeedThePermissionsOfTheirAuthor(t *testing.T) {
 	}
 	if err := n.setGroup("root", "moldau.share.record.max.age.ms=0"); !errors.Is(err, kerr.InvalidConfig) {
 		t.Fatalf("root has adopted the dead-letter topic without asking for it: got %v", err)
+	}
+	if err := n.setGroup("root", config.DeadLetterAuthorKey); !errors.Is(err, kerr.InvalidConfig) {
+		t.Fatalf("root has adopted the dead-letter topic by removing its author: got %v", err)
 	}
 	must.OK(t, n.setGroup("root", config.DeadLetterAuthorKey+"=me"))
 	must.Eventually(t, "the letter is written", func() bool { return stats.DeadLetters.Load() == 1 })

@@ -36,7 +36,9 @@ func startLosingNode(t *testing.T, overrides []string, topics ...string) *losing
 	for _, topic := range topics {
 		n.createTopic(topic, 1, map[string]*string{"diskless.enable": new("true")})
 	}
-	n.awaitCoveredPartitions(len(topics))
+	if len(topics) > 0 {
+		n.awaitCoveredPartitions(len(topics))
+	}
 	return n
 }
 
@@ -139,6 +141,40 @@ func TestRecoveryWaitsIfOnlyARestorePointHasTheRecords(t *testing.T) {
 	n.produce("orders", 0, 1)
 }
 
+func TestRecoveryWithoutPeriodicBackupsChecksTheRestorePoint(t *testing.T) {
+	t.Parallel()
+	n := startLosingNode(t, []string{"metadata.log.dir=/metadata", "moldau.backup.interval.ms=0"})
+	n.createTopic("orders", 1, map[string]*string{"diskless.enable": new("true")})
+	n.produce("orders", 0, 5)
+	createBackup(t, n.client())
+	n.replaceDisk()
+	n.checkHeld("offsets 0 to 4, because __remote_log_metadata lacks")
+}
+
+func TestRecoveryCanSkipAMissingLastSegment(t *testing.T) {
+	t.Parallel()
+	n := startLosingNode(t, nil, "orders")
+	n.produce("orders", 0, 3)
+	n.replaceJournalByPoint()
+	before := keysBelow(n.store, "")
+	n.produce("orders", 3, 2)
+	awaitJournal(t, n.store, "orders", 5)
+	n.replaceJournalByPoint()
+	n.stopAndLose("orders")
+	for _, key := range keysBelow(n.store, "") {
+		if strings.Contains(key, "orders") && !slices.Contains(before, key) {
+			must.OK(t, n.store.Delete(t.Context(), key))
+		}
+	}
+	n.start()
+	n.checkHeld("moldau.restore.skip.damaged=true")
+	n.stop()
+	n.cfg.Overrides = append(n.cfg.Overrides, "moldau.restore.skip.damaged=true")
+	n.start()
+	n.produce("orders", 3, 1)
+	checkContiguous(t, "orders", n.consume("orders", 4), 4)
+}
+
 func TestRecoveryKeepsRecordsDeleted(t *testing.T) {
 	t.Parallel()
 	starts := map[string]int64{"half": 5, "whole": 10}
@@ -218,4 +254,28 @@ func TestUncleanElectionRecoversTheOnlyReplicaOnAReplacedDisk(t *testing.T) {
 	n.replaceDisk()
 	n.produce("orders", 5, 1)
 	checkContiguous(t, "orders", n.consume("orders", 6), 6)
+}
+
+func TestOldDiskThatReturnsAfterAnUncleanElectionIsReported(t *testing.T) {
+	t.Parallel()
+	n := startLosingNode(t, []string{"metadata.log.dir=/metadata"})
+	n.createTopic("orders", 1, nil)
+	n.produce("orders", 0, 1)
+	n.stop()
+	must.OK(t, n.disk.Rename("/data", "/old"))
+	n.start()
+	n.replaceDisk()
+	n.produce("orders", 0, 2)
+	must.Eventually(t, "the new disk is assigned", func() bool {
+		dir, _ := n.broker.replicas.Image().Topic("orders").Partition(0).Directory(1)
+		return dir == n.firstLog("orders").DirectoryID()
+	})
+	n.stop()
+	must.OK(t, n.disk.RemoveAll("/data"))
+	must.OK(t, n.disk.Rename("/old", "/data"))
+	logged := logToFile(t, &n.cfg)
+	n.start()
+	if !strings.Contains(logged(), `are missing" partition=orders-0`) {
+		t.Errorf("the log does not name the partition:\n%s", logged())
+	}
 }

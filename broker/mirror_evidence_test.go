@@ -517,6 +517,21 @@ func TestResetOfTheStandbysGroupOutlastsAResync(t *testing.T) {
 	standby.awaitOffset("report", 0)
 }
 
+func TestGroupBeforeTheLogStartIsNoConflictAfterAFailback(t *testing.T) {
+	old, active := startPair(t)
+	old.Produce("a", "0", "1", "2")
+	old.commit("nightly", 1)
+	old.deleteBelow(2)
+	active.mirror(old)
+	active.awaitOffset("nightly", 2)
+	active.failover()
+	old.follow(active)
+	old.awaitOffset("nightly", 2)
+	if problems := old.status().Sync.Problems; len(problems) > 0 {
+		t.Errorf("got the problems %+v", problems)
+	}
+}
+
 func TestShareGroupOfALocalTopicKeepsItsSettings(t *testing.T) {
 	source, standby := startPair(t)
 	standby.CreateTopic("payroll", 1)

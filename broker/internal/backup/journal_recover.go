@@ -59,7 +59,9 @@ func (s *Service) recoverLostPartition(
 	ctx context.Context, r *replica.Replica, epoch kafka.LeaderEpoch,
 ) (completeAt time.Time, _ error) {
 	log, id := r.Log(), idOf(r)
-	if !s.writesJournal() || !s.isDiskless(r.TopicPartition().Topic) || log.LastEpoch() >= epoch {
+	// Without periodic backups there is no journal, but there can be restore points.
+	isOwnStore := s.opts.SupportsDiskless && !s.opts.Config().Store.ReadOnly
+	if !isOwnStore || !s.isDiskless(r.TopicPartition().Topic) || log.LastEpoch() >= epoch {
 		return time.Time{}, nil
 	}
 	lost, err := s.summaryFor(ctx, lostLeader{r, epoch})

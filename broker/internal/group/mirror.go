@@ -74,8 +74,8 @@ type offsetEdit struct {
 	topic           metadata.MirroredTopic
 	old, next       offset.Committed
 	exists, isInUse bool
-	// isCopy is the value of SavedOffset.IsPassive.
-	isCopy bool
+	// isCopy and isLogStart are the values of SavedOffset.IsPassive and SavedOffset.IsLogStart.
+	isCopy, isLogStart bool
 }
 
 // weighLocalOffset decides between a local offset and a different one of the source.
@@ -89,7 +89,8 @@ func (e *offsetEdit) weighLocalOffset() (keeps, isConflict bool) {
 	if e.isCopy && (e.isInUse || isAhead && (isRecent || !e.topic.RewindsGroups)) {
 		return true, false
 	}
-	isReset := isOwn && e.isCopy && !isAhead // A copy is never newer than its original.
+	// A copy is never ahead of its original, unless a mirror has raised it to the start of the log.
+	isReset := isOwn && e.isCopy && !isAhead && !e.isLogStart
 	isConflict = e.isInUse || isReset || isRecent && isAhead
 	return isConflict, isConflict
 }
@@ -126,7 +127,7 @@ func (s *Shard) rewriteOffsets(
 		}
 		key := offset.Key{Group: id, Topic: topic.Name, Partition: o.Partition}
 		e.old, e.exists = s.offsets.Get(key)
-		e.isCopy = o.IsPassive
+		e.isCopy, e.isLogStart = o.IsPassive, o.IsLogStart
 		e.next = offset.Committed{
 			Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Metadata: o.Metadata, TopicID: o.TopicID,
 			CommitTimestamp: now.UnixMilli(), ExpireTimestamp: offset.NoExpiry, IsMirrored: true,

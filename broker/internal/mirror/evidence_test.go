@@ -95,6 +95,16 @@ func TestLocalAuthorDoesNotSignTheSourcesSettings(t *testing.T) {
 	}
 }
 
+func TestMirrorKeepsPromotedTopicsOnlyInTheAuthorOfTheSameSettings(t *testing.T) {
+	local := map[string]string{config.DeadLetterTopicKey: "dlq", config.DeadLetterAuthorKey: "Mirror:a,b@"}
+	for topic, want := range map[string]string{"dlq": "Mirror:a,b,c@", "other": "Mirror:b,c@"} {
+		wanted := map[string]string{config.DeadLetterTopicKey: topic}
+		if got := mirrorAuthor(local, wanted, []string{"b", "c"}).String(); got != want {
+			t.Errorf("with %s in the source, the author is %q, want %q", topic, got, want)
+		}
+	}
+}
+
 func TestOnlyReplicatedRecordsDateTheLag(t *testing.T) {
 	var r replication
 	for _, step := range []struct{ end, highWatermark, want kafka.Offset }{

@@ -193,7 +193,7 @@ func (r *round) translateOffsets(g *sourceGroup) (saved group.Saved, isWhole boo
 		}
 		saved.Offsets = append(saved.Offsets, group.SavedOffset{
 			TopicID: r.status.image.Topic(o.Topic).ID, Partition: o.Partition, Offset: kafka.Offset(o.At),
-			LeaderEpoch: kafka.LeaderEpoch(o.LeaderEpoch), Metadata: o.Metadata,
+			LeaderEpoch: kafka.LeaderEpoch(o.LeaderEpoch), Metadata: o.Metadata, IsLogStart: o.At == p.Start,
 			IsPassive: g.copies.Lookup(o.Topic, o.Partition) || saved.IsShare && !r.shareGroups[saved.Group].isActive,
 		})
 	}

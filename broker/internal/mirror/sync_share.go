@@ -140,7 +140,7 @@ func (r *round) copyShareConfigs(ctx context.Context, selects func(name string, 
 		wanted := translateShareConfigs(local, resource.Configs)
 		if wanted[config.DeadLetterTopicKey] != "" && wanted[config.DeadLetterAuthorKey] == "" &&
 			r.service.opts.Config.Broker.HasAuthorizer {
-			wanted[config.DeadLetterAuthorKey] = config.MirrorAuthor(topics[name]).String()
+			wanted[config.DeadLetterAuthorKey] = mirrorAuthor(local, wanted, topics[name]).String()
 		}
 		if r.isFull {
 			r.checkDeadLetterTopic(name, wanted[config.DeadLetterTopicKey])
@@ -153,6 +153,7 @@ func (r *round) copyShareConfigs(ctx context.Context, selects func(name string, 
 				err = kafka.Errorf(kerr.PolicyViolation, "the group also consumes the local topic %s; exclude it "+
 					"from the mirror, or give it the same settings as in the source", found[name])
 			} else if err == nil {
+				r.logger.Info("Copying the settings of a share group", "group", name, "old", local, "new", wanted)
 				err = r.service.commitAll(ctx, metadata.MirrorChange{Mirror: r.name, Group: name, GroupConfigs: wanted})
 			}
 		}
@@ -185,6 +186,18 @@ func translateShareConfigs(
 		}
 	}
 	return wanted
+}
+
+// mirrorAuthor returns the author of wanted settings that have none, for the topics that are being copied. While the
+// settings stay the same, it keeps the topics that have been promoted.
+func mirrorAuthor(local, wanted map[string]string, topics []string) config.Author {
+	unsigned := maps.Clone(local)
+	delete(unsigned, config.DeadLetterAuthorKey)
+	if maps.Equal(unsigned, wanted) {
+		topics = append(config.ParseAuthor(local[config.DeadLetterAuthorKey]).MirroredTopics(), topics...)
+		sorts.Sort(topics)
+	}
+	return config.MirrorAuthor(slices.Compact(topics))
 }
 
 // checkDeadLetterTopic reports a problem if a share group would lose its dead-letter topic in a promotion.

@@ -40,6 +40,18 @@ func (m *Manager) openLog(
 	return logs.Resume(tp, topicID, kafka.UnassignedDirectory)
 }
 
+// reportReturnedLog logs an error if the only replica of a partition was last in a log directory that this node does not
+// have. The log may have been moved by hand, so it is used. But it may also be from before an unclean election.
+func (m *Manager) reportReturnedLog(log *storage.Log, p *metadata.Partition) {
+	assigned, _ := p.Directory(m.options.NodeID)
+	if len(p.Replicas) == 1 && m.options.Logs.LacksDir(assigned) {
+		m.options.Logger.Error("The only replica of a partition is on another disk than before; any records that were "+
+			"written to that disk are missing", "partition", log.TopicPartition().String(), "dir", log.Dir(),
+			"formerDirectoryId", assigned.String(), "offset", int64(log.LogEndOffset()),
+			"hint", "unless you have copied the partition from that disk, stop the broker and attach the disk again")
+	}
+}
+
 // reportOfflineAsLost reports each replica without a usable log to the controller as being in a lost log directory
 // (KIP-858). The other replicas can then elect a leader and commit records without it. It is called periodically while
 // such replicas exist.

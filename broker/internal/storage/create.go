@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -70,14 +71,13 @@ func (m *Manager) IsLost(tp kafka.TopicPartition, topicID, dirID kafka.UUID) boo
 	if _, isStray := m.findStray(tp, topicID); here || isStray || m.offlineCandidate(dirID) != nil {
 		return false
 	}
-	known := isReserved(dirID) && dirID != kafka.LostDirectory
-	for _, d := range m.dirs {
-		if d.missingLogs[tp] > 0 {
-			return true
-		}
-		known = known || d.id == dirID
-	}
-	return !known
+	return dirID == kafka.LostDirectory || m.LacksDir(dirID) ||
+		slices.ContainsFunc(m.dirs, func(d *logDir) bool { return d.missingLogs[tp] > 0 })
+}
+
+// LacksDir reports whether dirID identifies a log directory that this node does not have, not even offline.
+func (m *Manager) LacksDir(dirID kafka.UUID) bool {
+	return !isReserved(dirID) && !slices.ContainsFunc(m.dirs, func(d *logDir) bool { return d.id == dirID })
 }
 
 // offlineCandidate returns an offline log directory that may contain a log whose assigned directory ID is dirID. It

@@ -266,8 +266,8 @@ func (t *term) reportLostReferences(formerEnd kafka.Offset) {
 	}
 }
 
-// offloadedRecords describes the records that the tier has, so that an empty log can continue after them. During a
-// restore with moldau.restore.skip.damaged, it leaves out the last segments if their indexes are missing or damaged.
+// offloadedRecords describes the records that the tier has, so that an empty log can continue after them. With
+// moldau.restore.skip.damaged, it leaves out the last segments if their indexes are missing or damaged.
 func (t *term) offloadedRecords(ctx context.Context) (o storage.Offloaded, _ error) {
 	segments := slices.Clone(t.m.segments(t.id))
 	for _, s := range segments {
@@ -302,11 +302,11 @@ func (t *term) offloadedRecords(ctx context.Context) (o storage.Offloaded, _ err
 				o.Start = max(o.Start, o.Epochs[0].StartOffset)
 			}
 			return o, nil
-		case !remoteread.IsDamage(err) || t.m.opts.Replicas.Image().Restore().Stage != metadata.RestoreHasTopics:
+		case !remoteread.IsDamage(err):
 			return o, err
 		case !t.m.opts.Config().Backup.SkipDamaged:
-			return o, fmt.Errorf("%w; repair the object, or give up its records with 'moldau restore --skip-damaged' "+
-				"(moldau.restore.skip.damaged=true)", err)
+			return o, fmt.Errorf("%w; repair the object, or give up its records with "+
+				"moldau.restore.skip.damaged=true (in a restore, 'moldau restore --skip-damaged')", err)
 		}
 		if err := t.m.checkSameStore(ctx); err != nil {
 			return o, err

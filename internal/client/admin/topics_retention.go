@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -39,6 +40,9 @@ func (cl *Client) expiringRecords(
 ) (reasons []string, _ error) {
 	entries, err := cl.describeKeys(ctx, ConfigResource{kmsg.ConfigResourceTypeTopic, topic}, nil)
 	if err != nil {
+		return nil, err
+	}
+	if err := cl.addInheritedRetention(ctx, entries, changes); err != nil {
 		return nil, err
 	}
 	oldMs, oldBytes := config.RetentionLimits(configValues(entries))
@@ -79,6 +83,31 @@ func (cl *Client) expiringRecords(
 		reasons = append(reasons, logs.describeExcess(d, bytes)...)
 	}
 	return reasons, nil
+}
+
+// addInheritedRetention adds a broker's log.retention.minutes and log.retention.hours to the synonyms of retention.ms,
+// if a change deletes that key. DescribeConfigs omits them unless the broker also has log.retention.ms.
+func (cl *Client) addInheritedRetention(ctx context.Context, entries []ConfigEntry, changes []ConfigChange) error {
+	i := slices.IndexFunc(entries, func(e ConfigEntry) bool { return e.Key == retentionMsKey })
+	if i < 0 || !slices.ContainsFunc(changes, func(c ConfigChange) bool {
+		return c.Key == retentionMsKey && c.Op == kmsg.IncrementalAlterConfigOpDelete
+	}) {
+		return nil
+	}
+	metadata, err := cl.kadm.BrokerMetadata(ctx)
+	if err != nil {
+		return err
+	}
+	for _, broker := range metadata.Brokers {
+		settings := cl.readBrokerConfigs(ctx, broker.NodeID)
+		for _, key := range []string{"log.retention.minutes", "log.retention.hours"} {
+			if value, ok := settings[key]; ok {
+				entries[i].Synonyms = append(entries[i].Synonyms, ConfigSynonym{Key: key, Value: &value})
+				return nil
+			}
+		}
+	}
+	return errors.New("cannot read the brokers' default retention")
 }
 
 // countOffsetsBefore counts the offsets that precede each partition's first record with a timestamp of at least ms.

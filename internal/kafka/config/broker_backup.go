@@ -53,9 +53,9 @@ var backupKeys = []Key{
 	},
 	{
 		Name: "moldau.restore.skip.damaged", Type: Boolean, Default: false, Importance: Low, MoldauOnly: true,
-		Doc: "Whether a restore drops the last segments of a partition if their indexes are damaged, and a diskless " +
-			"partition that has lost all replicas drops the records that it cannot recover. Otherwise, both wait " +
-			"for a repair.",
+		Doc: "Whether a partition that is restored, or has lost all replicas, drops its last tiered segments if " +
+			"their indexes are damaged, and the diskless records that it cannot recover. Otherwise, it waits for a " +
+			"repair.",
 	},
 }
 

@@ -314,7 +314,10 @@ func (c *Core) signDeadLetterSettings(change *configChange, author config.Author
 		former := config.ParseAuthor(change.existing[config.DeadLetterAuthorKey]).Principal
 		adopts := former != "" && former != author.Principal &&
 			topic == config.DeadLetterTopic(change.existing[config.DeadLetterTopicKey])
-		if adopts && !slices.ContainsFunc(change.altered, isSignature) {
+		consents := slices.ContainsFunc(change.altered, func(r *metadata.ConfigRecord) bool {
+			return isSignature(r) && r.Value != nil
+		})
+		if adopts && !consents {
 			return kafka.Errorf(kerr.InvalidConfig, "%s has set the group's dead-letter topic %s. To change a "+
 				"setting, unset %s, or set %s=me to write to that topic with your own permissions.",
 				former, topic, config.DeadLetterTopicKey, config.DeadLetterAuthorKey)

@@ -67,9 +67,9 @@ func (q *Quorum) otherHistoryError(m *raftpb.Message) error {
 	other, _ := cutOrigin(m.GetContext())
 	return fmt.Errorf("%w: the history of this controller began at %v, and that of controller %d at %v. A majority "+
 		"of the controllers was probably formatted by mistake. The history that began at the time of the formatting "+
-		"lacks the cluster's metadata. This controller's log is unchanged. Stop all nodes. On the controllers with "+
-		"the new history, move the directory __cluster_metadata-0 out of the log directory, and keep it. Then start "+
-		"all controllers without formatting", errOtherHistory, q.ownOrigin(), nodeOf(m.GetFrom()), other)
+		"lacks the cluster's metadata. This controller's log is unchanged. Stop all nodes, and follow the "+
+		"section 'If controllers were formatted by mistake' in docs/operations/replace-disk.md. The repair differs "+
+		"for a static and a dynamic quorum", errOtherHistory, q.ownOrigin(), nodeOf(m.GetFrom()), other)
 }
 
 // contradicts reports whether a message names a record that differs from the one in this log. checksum is that of the

@@ -14,6 +14,7 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/controller"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -126,5 +127,20 @@ func TestVoterStopsIfFormattedVotersBeginAnotherHistory(t *testing.T) {
 					err, survivor.q.log.end, end)
 			}
 		})
+	}
+}
+
+func TestDamagedOriginIsUnknown(t *testing.T) {
+	q, saved := newStaticSimulation(t, 1).nodes[1].q, origin{timestampMs: 1_800_000_000_000, crc: 123_456}
+	must.OK(t, q.saveOrigin(saved))
+	path := filepath.Join(q.dir, originFile)
+	data := must.Get(vfs.ReadFile(q.o.FS, path))(t)
+	for bit := range 8 * len(data) {
+		data[bit/8] ^= 1 << (bit % 8)
+		must.OK(t, vfs.WriteFileAtomic(q.o.FS, path, data))
+		if got := q.savedOrigin(); got.isKnown() && got != saved {
+			t.Fatalf("%q has the origin %v", data, got)
+		}
+		data[bit/8] ^= 1 << (bit % 8)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"io/fs"
 	"os"
@@ -17,8 +18,9 @@ import (
 )
 
 const (
-	// originFile holds the origin of a log whose first batch has been deleted, in originFormat.
-	originFile, originFormat = "history-origin", "%d %d\n"
+	// originFile holds the origin of a log whose first batch has been deleted, in originFormat. The last number is
+	// the origin's checksum.
+	originFile, originFormat = "history-origin", "%d %d %d\n"
 	// originSize is the size of an origin in a raft message.
 	originSize = 12
 	// replacedDir is the subdirectory for the files that keepReplacedFiles copies.
@@ -46,6 +48,8 @@ func (o origin) String() string {
 func (o origin) appendTo(b []byte) []byte {
 	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(b, uint64(o.timestampMs)), o.crc)
 }
+
+func (o origin) checksum() uint32 { return crc32.ChecksumIEEE(o.appendTo(nil)) }
 
 // cutOrigin returns the origin at the start of b, and the bytes after it.
 func cutOrigin(b []byte) (_ origin, rest []byte) {
@@ -86,10 +90,12 @@ func (q *Quorum) readOrigin() origin {
 	return origin{}
 }
 
-// savedOrigin returns the content of originFile. It is unknown if the file is missing or unreadable.
+// savedOrigin returns the content of originFile. It is unknown if the file is missing or damaged.
 func (q *Quorum) savedOrigin() (o origin) {
 	data, _ := vfs.ReadFile(q.o.FS, filepath.Join(q.dir, originFile))
-	if _, err := fmt.Sscanf(string(data), originFormat, &o.timestampMs, &o.crc); err != nil {
+	var checksum uint32
+	_, err := fmt.Sscanf(string(data), originFormat, &o.timestampMs, &o.crc, &checksum)
+	if err != nil || checksum != o.checksum() {
 		return origin{}
 	}
 	return o
@@ -100,7 +106,7 @@ func (q *Quorum) saveOrigin(o origin) error {
 	if q.savedOrigin() == o {
 		return nil
 	}
-	data := fmt.Appendf(nil, originFormat, o.timestampMs, o.crc)
+	data := fmt.Appendf(nil, originFormat, o.timestampMs, o.crc, o.checksum())
 	return vfs.WriteFileAtomic(q.o.FS, filepath.Join(q.dir, originFile), data)
 }
 
