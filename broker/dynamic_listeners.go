@@ -51,29 +51,29 @@ func (s *sharedServer) checkListeners(ctx context.Context, next *config.Broker, 
 }
 
 // listenerSecurity implements listeners.Security with the node's keyring and logins.
-type listenerSecurity struct{ *sharedServer }
+type listenerSecurity struct{ server *sharedServer }
 
 func (s listenerSecurity) Check(b *config.Broker, l config.Listener) error {
-	if err := s.keyring.CheckListener(b, l); err != nil {
+	if err := s.server.keyring.CheckListener(b, l); err != nil {
 		return err
 	}
-	return s.logins.CheckListener(b, l)
+	return s.server.logins.CheckListener(b, l)
 }
 
 func (s listenerSecurity) Add(b *config.Broker, l config.Listener) (network.TLS, error) {
-	if err := s.keyring.AddListener(b, l); err != nil {
+	if err := s.server.keyring.AddListener(b, l); err != nil {
 		return network.TLS{}, err
 	}
-	if err := s.logins.AddListener(b, l); err != nil {
-		s.keyring.RemoveListener(l.Name)
+	if err := s.server.logins.AddListener(b, l); err != nil {
+		s.server.keyring.RemoveListener(l.Name)
 		return network.TLS{}, err
 	}
-	s.metrics.RegisterListener(l.Name)
-	return s.tlsOf(l), nil
+	s.server.metrics.RegisterListener(l.Name)
+	return s.server.tlsOf(l), nil
 }
 
 func (s listenerSecurity) Remove(name string) {
-	s.keyring.RemoveListener(name)
-	s.logins.RemoveListener(name)
-	s.gateway.CredentialsChanged()
+	s.server.keyring.RemoveListener(name)
+	s.server.logins.RemoveListener(name)
+	s.server.gateway.CredentialsChanged()
 }

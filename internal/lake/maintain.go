@@ -32,7 +32,7 @@ var errForeignFiles = errors.New("another program has deleted rows or rewritten 
 
 // maintainer holds what a task remembers between two rounds of maintenance. It only serves to skip useless work.
 type maintainer struct {
-	*task
+	task *task
 	// settledAt is the sequence number of an idle table that needed no merge.
 	settledAt int64
 	// sweptAt and sweptFence are the time and the table's fence when unused files were last removed.
@@ -50,20 +50,20 @@ type maintainer struct {
 // maintain is one round of maintenance. Only the leader of the first partition does it, so that brokers rarely merge
 // the same files. If they do, one of the commits fails.
 func (m *maintainer) maintain(ctx context.Context) (more bool, _ error) {
-	if err := m.maintenance.Acquire(ctx, 1); err != nil {
+	if err := m.task.maintenance.Acquire(ctx, 1); err != nil {
 		return false, err
 	}
-	defer m.maintenance.Release(1)
-	topic, ok := m.topic()
+	defer m.task.maintenance.Release(1)
+	topic, ok := m.task.topic()
 	leadsFirst := ok && len(topic.Led) > 0 && topic.Led[0].Index == 0
-	if !leadsFirst || m.table.Load() == nil || m.Broker.CheckWritable() != nil {
+	if !leadsFirst || m.task.table.Load() == nil || m.task.Broker.CheckWritable() != nil {
 		return false, nil //nolint:nilerr // The ingestion reports a store that is not writable.
 	}
-	work := m.Admission.Begin(admission.Iceberg)
-	work.IsUrgent = m.isUrgent.Load()
+	work := m.task.Admission.Begin(admission.Iceberg)
+	work.IsUrgent = m.task.isUrgent.Load()
 	defer func() {
 		used := work.End(ctx)
-		m.count(func(c *source.Counters) { c.CPUTime += used })
+		m.task.count(func(c *source.Counters) { c.CPUTime += used })
 	}()
 	retention := topic.Config.SnapshotRetention
 	more, err := m.mergeFiles(ctx, work, retention)
@@ -74,7 +74,7 @@ func (m *maintainer) maintain(ctx context.Context) (more bool, _ error) {
 func (m *maintainer) mergeFiles(
 	ctx context.Context, work *admission.Work, retention time.Duration,
 ) (more bool, _ error) {
-	current, err := m.load(ctx)
+	current, err := m.task.load(ctx)
 	if err != nil || current.LastSequenceNumber == m.settledAt {
 		return false, err
 	}
@@ -110,22 +110,22 @@ func warningAboutFiles(t *table.Table, files []*table.File) *string {
 func (m *maintainer) runMerge(
 	ctx context.Context, work *admission.Work, retention time.Duration, step func(*merge) error,
 ) (more bool, err error) {
-	g := &merge{ctx: ctx, work: work, limits: m.limits, table: m.table.Load()}
+	g := &merge{ctx: ctx, work: work, limits: m.task.limits, table: m.task.table.Load()}
 	if g.table == nil {
 		return false, nil
 	}
 	if err := m.merges.probe(ctx, m.task, g.table, retention); err != nil {
 		return false, err
 	}
-	g.limits.mergeSize = scaled(&m.merges, m.limits.mergeSize)
-	g.limits.mergeFiles = max(scaled(&m.merges, m.limits.mergeFiles), 2)
+	g.limits.mergeSize = scaled(&m.merges, m.task.limits.mergeSize)
+	g.limits.mergeFiles = max(scaled(&m.merges, m.task.limits.mergeFiles), 2)
 	g.draft = g.table.NewDraft()
 	if m.inventoried != g.table {
 		m.inventoried = nil
 		if m.inventory, err = g.table.Inventory(ctx, work.Pacer(ctx)); err != nil {
 			return false, err
 		}
-		m.filesWarning.Store(warningAboutFiles(g.table, m.inventory.Files))
+		m.task.filesWarning.Store(warningAboutFiles(g.table, m.inventory.Files))
 	}
 	g.inventory, m.inventoried = m.inventory, g.table
 	if m.lacksFiles {
@@ -141,13 +141,13 @@ func (m *maintainer) runMerge(
 	}
 	if len(g.removed) > 0 || g.inventory.SmallManifests > maxSmallManifests {
 		if err = g.draft.Replace(ctx, g.inventory, g.removed, g.added, g.sequence); err == nil {
-			err = m.commit(ctx, g.draft, retention, keepCheckpoint)
+			err = m.task.commit(ctx, g.draft, retention, keepCheckpoint)
 			m.merges.record(err)
 		}
 		if err != nil {
 			return false, cmp.Or(stepErr, err)
 		}
-		m.count(func(c *source.Counters) { c.MergedFiles += int64(len(g.removed)) })
+		m.task.count(func(c *source.Counters) { c.MergedFiles += int64(len(g.removed)) })
 	}
 	return g.more, cmp.Or(stepErr, g.checkMissing())
 }
@@ -156,12 +156,12 @@ func keepCheckpoint(*table.Checkpoint) error { return nil }
 
 // removeUnused deletes the files of expired snapshots and of failed commits.
 func (m *maintainer) removeUnused(ctx context.Context, work *admission.Work, retention time.Duration) error {
-	current := m.table.Load()
+	current := m.task.table.Load()
 	if current != nil && current.NeedsExpiry(retention) { // Every commit expires snapshots, so the table is idle.
-		if err := m.commit(ctx, current.NewDraft(), retention, keepCheckpoint); err != nil {
+		if err := m.task.commit(ctx, current.NewDraft(), retention, keepCheckpoint); err != nil {
 			return fmt.Errorf("expire snapshots: %w", err)
 		}
-		current = m.table.Load()
+		current = m.task.table.Load()
 	}
 	if current == nil {
 		return nil
@@ -174,7 +174,7 @@ func (m *maintainer) removeUnused(ctx context.Context, work *admission.Work, ret
 			m.sweptAt, m.sweptFence = time.Now(), current.Fence()
 		}
 	}
-	m.count(func(c *source.Counters) { c.RemovedFiles += versions + files })
+	m.task.count(func(c *source.Counters) { c.RemovedFiles += versions + files })
 	if err != nil {
 		return fmt.Errorf("remove unused files: %w", err)
 	}

@@ -23,7 +23,7 @@ func (f *fixture) newMaintainer(n int) *maintainer {
 		f.mustIngest()
 	}
 	m := &maintainer{task: f.newTask()}
-	must.Get(m.load(f.t.Context()))(f.t)
+	must.Get(m.task.load(f.t.Context()))(f.t)
 	return m
 }
 
@@ -70,7 +70,7 @@ func TestRoundWithoutMergesReadsEachManifestOnce(t *testing.T) {
 			reads[op.Key]++
 		}
 	})
-	work := m.Admission.Begin(admission.Iceberg)
+	work := m.task.Admission.Begin(admission.Iceberg)
 	defer work.End(t.Context())
 	must.Get(m.mergeFiles(t.Context(), work, time.Hour))(t)
 	if counts := slices.Collect(maps.Values(reads)); !slices.Equal(counts, []int{1, 1}) {
@@ -100,7 +100,7 @@ func TestPartitionsThatDuckDBMissesCauseWarnings(t *testing.T) {
 		f.mustIngest()
 		m := f.newMaintainer(0)
 		must.Get(m.maintain(t.Context()))(t)
-		warnings := m.warningsAbout(f.load())
+		warnings := m.task.warningsAbout(f.load())
 		if got := strings.Contains(strings.Join(warnings, ""), "DuckDB"); got != c.want || len(warnings) > 1 {
 			t.Errorf("%+v: the warnings are %q", c, warnings)
 		}

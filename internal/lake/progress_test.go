@@ -107,7 +107,7 @@ func TestIdleTableAtSizeLimitKeepsSnapshots(t *testing.T) {
 	f := newFixture(t, tableconfig.Append, 1)
 	f.settings.SnapshotRetention = 24 * time.Hour
 	m := f.newMaintainer(1)
-	must.Get(0, m.commit(t.Context(), f.load().NewDraft(), time.Hour, func(c *table.Checkpoint) error {
+	must.Get(0, m.task.commit(t.Context(), f.load().NewDraft(), time.Hour, func(c *table.Checkpoint) error {
 		for p := range int32(25000) {
 			c.Offsets[p+1] = 1 << 62
 		}

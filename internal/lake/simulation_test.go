@@ -214,8 +214,8 @@ func TestFoldingKeepsRows(t *testing.T) {
 	}
 	s.mustIngest()
 	m := &maintainer{task: s.newTask()}
-	m.limits = limits{smallSize: 1000, mergeSize: 100_000, mergeFiles: 20, keys: 60}
-	must.Get(m.load(t.Context()))(t)
+	m.task.limits = limits{smallSize: 1000, mergeSize: 100_000, mergeFiles: 20, keys: 60}
+	must.Get(m.task.load(t.Context()))(t)
 	for step := range 14 {
 		s.produceRandomly(step)
 		s.mustIngest()

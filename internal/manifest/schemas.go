@@ -137,7 +137,7 @@ func (n *schemaNode) imports(all []schema.Import, seen map[string]bool) []schema
 // schemaDiffer plans the schemas of a manifest. It visits the entries depth-first, so that each schema is registered
 // after the schemas that it refers to and after the earlier entries of its subject.
 type schemaDiffer struct {
-	*differ
+	differ *differ
 	// entries lists the entries that have a schema, by subject.
 	entries map[string][]*Schema
 	// visited holds the result for each entry that has been visited. It is nil after a problem and during the visit.
@@ -172,7 +172,7 @@ func (d *differ) schemas() {
 }
 
 func (s *schemaDiffer) compatibility(entry *Schema) {
-	old := s.have.levels[entry.Subject]
+	old := s.differ.have.levels[entry.Subject]
 	if entry.Compatibility == "" || entry.Compatibility == old {
 		return
 	}
@@ -181,7 +181,7 @@ func (s *schemaDiffer) compatibility(entry *Schema) {
 		detail.Old = nil
 	}
 	s.changed[entry.Subject] = true
-	s.plan(Change{
+	s.differ.plan(Change{
 		Action: Update, Kind: Schemas, Resource: describeSubject(entry.Subject), Details: []Detail{detail},
 		at: entry.at, phase: schemaPhase, op: setCompatibility{entry.Subject, entry.Compatibility},
 	})
@@ -190,7 +190,7 @@ func (s *schemaDiffer) compatibility(entry *Schema) {
 // visit plans the registration of an entry unless its subject has the schema. It returns nil after a problem.
 func (s *schemaDiffer) visit(entry *Schema) *schemaNode {
 	if s.visiting[entry] {
-		s.addf(entry.at, "the references of subject %s form a cycle", entry.Subject)
+		s.differ.addf(entry.at, "the references of subject %s form a cycle", entry.Subject)
 	}
 	if node, again := s.visited[entry]; again {
 		return node
@@ -214,7 +214,7 @@ func (s *schemaDiffer) visit(entry *Schema) *schemaNode {
 		node.targets = append(node.targets, target)
 	}
 	if err := s.findVersion(node, entry.Version); err != nil {
-		s.addf(entry.at, "the %s schema of subject %s is invalid: %w", entry.Type, entry.Subject, err)
+		s.differ.addf(entry.at, "the %s schema of subject %s is invalid: %w", entry.Type, entry.Subject, err)
 		return nil
 	}
 	if node.version == 0 {
@@ -240,15 +240,16 @@ func (s *schemaDiffer) resolve(entry *Schema, r Reference) *schemaNode {
 	if r.Version > 0 {
 		missing = fmt.Sprintf("version %d of %s", r.Version, missing)
 	}
-	s.addf(entry.at, "the reference %s names %s, which is neither in the file nor in the registry", r.Name, missing)
-	s.hint("add the subject to the file; a reference with a version needs an entry with that version")
+	s.differ.addf(entry.at, "the reference %s names %s, which is neither in the file nor in the registry",
+		r.Name, missing)
+	s.differ.hint("add the subject to the file; a reference with a version needs an entry with that version")
 	return nil
 }
 
 // fromRegistry returns a version of a subject, or the latest one for the number 0. It returns nil if that version or
 // one of its references does not exist.
 func (s *schemaDiffer) fromRegistry(subject string, number int) *schemaNode {
-	versions := s.have.subjects[subject]
+	versions := s.differ.have.subjects[subject]
 	i := len(versions) - 1
 	if number != 0 {
 		i = slices.IndexFunc(versions, func(v registeredSchema) bool { return v.Version == number })
@@ -298,7 +299,7 @@ func (s *schemaDiffer) findVersion(node *schemaNode, preferred int) error {
 		have, _ := normalize(v.Text) // A schema that cannot be parsed does not match.
 		return have == want
 	}
-	versions := s.have.subjects[node.subject]
+	versions := s.differ.have.subjects[node.subject]
 	if slices.ContainsFunc(versions, func(v registeredSchema) bool { return v.Version == preferred && matches(v) }) {
 		node.version = preferred
 		return nil
@@ -313,7 +314,7 @@ func (s *schemaDiffer) findVersion(node *schemaNode, preferred int) error {
 }
 
 func (s *schemaDiffer) register(entry *Schema, node *schemaNode) {
-	isNew := len(s.have.subjects[entry.Subject]) == 0
+	isNew := len(s.differ.have.subjects[entry.Subject]) == 0
 	isFirst := isNew && s.entries[entry.Subject][0] == entry
 	op := registerSchema{
 		schemaNode: node,
@@ -331,7 +332,7 @@ func (s *schemaDiffer) register(entry *Schema, node *schemaNode) {
 	if isFirst {
 		resource = "first version of subject " + entry.Subject
 	}
-	s.plan(Change{
+	s.differ.plan(Change{
 		Action: Create, Kind: Schemas, Resource: resource, Details: details, at: entry.at, phase: schemaPhase, op: op,
 	})
 }
@@ -347,30 +348,30 @@ func (s *schemaDiffer) prune() {
 			return
 		}
 		seen[subject] = true
-		for _, v := range s.have.subjects[subject] {
+		for _, v := range s.differ.have.subjects[subject] {
 			for _, r := range v.References {
 				walk(qualify(r.Subject, subject))
 			}
 		}
 		order = append(order, subject)
 	}
-	for _, entry := range s.want.Schemas {
+	for _, entry := range s.differ.want.Schemas {
 		walk(entry.Subject)
 		for _, r := range entry.References {
 			walk(qualify(r.Subject, entry.Subject))
 		}
 	}
-	for topic := range s.sqlTopics() {
+	for topic := range s.differ.sqlTopics() {
 		walk(topic + "-key")
 		walk(topic + "-value")
 	}
 	order = nil
-	for _, subject := range slices.Backward(sorts.SortedKeys(s.have.subjects)) {
+	for _, subject := range slices.Backward(sorts.SortedKeys(s.differ.have.subjects)) {
 		walk(subject)
 	}
 	for _, subject := range slices.Backward(order) {
-		if versions := len(s.have.subjects[subject]); versions > 0 {
-			s.plan(Change{
+		if versions := len(s.differ.have.subjects[subject]); versions > 0 {
+			s.differ.plan(Change{
 				Action: Delete, Kind: Schemas, Resource: describeSubject(subject),
 				Details: []Detail{removed("versions", versions)}, phase: deletePhase, op: deleteSubject(subject),
 			})

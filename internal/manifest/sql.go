@@ -209,7 +209,7 @@ func (d *differ) sqlTopics() map[string]bool {
 
 // sqlDiffer plans the section sql.
 type sqlDiffer struct {
-	*differ
+	differ *differ
 	// changed holds the definitions that the plan creates or replaces.
 	changed map[sqlName]*definition
 	// types holds the types that have been visited, by name. The SQL service stores them without their names.
@@ -259,7 +259,7 @@ func (s *sqlDiffer) normalize(d *definition) string {
 	}
 	t, err := expr.ResolveType(create.Type, func(name string) *types.Type { return s.types[name] })
 	if err != nil {
-		s.add(d.at, sqlError(types.AsError(err).Message, types.AsError(err).Hint))
+		s.differ.add(d.at, sqlError(types.AsError(err).Message, types.AsError(err).Hint))
 		return d.canonical
 	}
 	s.types[d.name] = t
@@ -269,13 +269,13 @@ func (s *sqlDiffer) normalize(d *definition) string {
 func (s *sqlDiffer) definition(want *definition) {
 	change := Change{Action: Create, Kind: SQL, Resource: want.String(), at: want.at, phase: sqlPhase}
 	run := runStatement{of: want, text: want.text, properties: s.effectiveProperties(want)}
-	have, exists := s.have.sql.existing[want.sqlName]
+	have, exists := s.differ.have.sql.existing[want.sqlName]
 	if !exists {
 		s.normalize(want)
 		change.Details = []Detail{added("statement", want.canonical)}
 		s.checkNotDuplicate(want)
 	} else if old, wanted := s.normalize(have.definition), s.normalize(want); old != wanted &&
-		s.have.withPresentLayout(have.definition).canonical != wanted {
+		s.differ.have.withPresentLayout(have.definition).canonical != wanted {
 		change.Details = []Detail{changed("statement", printable(have.canonical), want.canonical)}
 	}
 	for _, name := range sorts.SortedKeys(run.properties) {
@@ -288,19 +288,19 @@ func (s *sqlDiffer) definition(want *definition) {
 		}
 	}
 	if have.state == api.Terminated {
-		s.warnf("the query of %v has been terminated; to start a new one, drop it and apply again", want)
+		s.differ.warnf("the query of %v has been terminated; to start a new one, drop it and apply again", want)
 	}
 	switch {
 	case len(change.Details) == 0:
 		s.warnOfChangedInputs(want)
 		return
 	case exists && (want.replacement == "" || have.replacement == "" || have.state == api.Terminated):
-		s.addf(want.at, "%v exists with another definition, and cannot be changed", want)
+		s.differ.addf(want.at, "%v exists with another definition, and cannot be changed", want)
 		if want.namespace == queryNamespace {
-			s.hint("first run: moldau sql -e '%s'; the new query does not continue where the old one stops, "+
+			s.differ.hint("first run: moldau sql -e '%s'; the new query does not continue where the old one stops, "+
 				"so it repeats or skips rows", have.removal())
 		} else {
-			s.hint("give it another name, or first run: moldau sql -e '%s'", have.removal())
+			s.differ.hint("give it another name, or first run: moldau sql -e '%s'", have.removal())
 		}
 		return
 	case exists:
@@ -308,14 +308,14 @@ func (s *sqlDiffer) definition(want *definition) {
 	}
 	run.canValidate = s.canValidate(want)
 	s.changed[want.sqlName], change.op = want, run
-	s.plan(change)
+	s.differ.plan(change)
 }
 
 // warnOfChangedInputs warns if the plan changes the declaration of a stream or a table, but not a query that uses it.
 func (s *sqlDiffer) warnOfChangedInputs(d *definition) {
 	for _, used := range d.uses {
 		if input := s.changed[used]; input != nil && input.query == nil && used.namespace == sourceNamespace {
-			s.warnf("%v keeps using the old definition of %s until its own statement changes", d, used.name)
+			s.differ.warnf("%v keeps using the old definition of %s until its own statement changes", d, used.name)
 		}
 	}
 }
@@ -324,10 +324,10 @@ func (s *sqlDiffer) warnOfChangedInputs(d *definition) {
 func (s *sqlDiffer) effectiveProperties(d *definition) map[string]string {
 	properties := maps.Clone(d.properties)
 	for _, name := range sorts.SortedKeys(properties) {
-		if !slices.Contains(s.have.sql.properties, name) {
+		if !slices.Contains(s.differ.have.sql.properties, name) {
 			delete(properties, name)
-			if warning := "the SQL property " + name + " has no effect"; !slices.Contains(s.Warnings, warning) {
-				s.warnf("%s", warning)
+			if warning := "the SQL property " + name + " has no effect"; !slices.Contains(s.differ.Warnings, warning) {
+				s.differ.warnf("%s", warning)
 			}
 		}
 	}
@@ -337,16 +337,16 @@ func (s *sqlDiffer) effectiveProperties(d *definition) map[string]string {
 // checkNotDuplicate rejects a new query if the same query writes to the same place under another name. Keeping both
 // would write each row twice, and replacing one with the other would lose its offsets.
 func (s *sqlDiffer) checkNotDuplicate(want *definition) {
-	for _, have := range s.have.sql.definitions {
+	for _, have := range s.differ.have.sql.definitions {
 		switch {
-		case have.query == nil || want.query == nil || s.have.sql.existing[have.sqlName].state == api.Terminated:
+		case have.query == nil || want.query == nil || s.differ.have.sql.existing[have.sqlName].state == api.Terminated:
 		case have.namespace == queryNamespace && have.canonical == want.canonical:
-			s.addf(want.at, "%v would do the same as the existing %v", want, have)
-			s.hint("set QUERY_ID='%s'", have.name)
+			s.differ.addf(want.at, "%v would do the same as the existing %v", want, have)
+			s.differ.hint("set QUERY_ID='%s'", have.name)
 		case want.topic() != "" && have.topic() == want.topic() &&
 			syntax.Format(have.query) == syntax.Format(want.query):
-			s.addf(want.at, "%v would do the same as the existing %v", want, have)
-			s.hint("keep the old name, or choose another KAFKA_TOPIC")
+			s.differ.addf(want.at, "%v would do the same as the existing %v", want, have)
+			s.differ.hint("keep the old name, or choose another KAFKA_TOPIC")
 		}
 	}
 }
@@ -360,7 +360,7 @@ func (s *sqlDiffer) canValidate(d *definition) bool {
 		return c.Action != Delete && slices.Contains([]Kind{Topics, Schemas, ACLs, Connectors}, c.Kind)
 	}
 	if slices.ContainsFunc(d.uses, func(n sqlName) bool { return s.changed[n] != nil }) ||
-		slices.ContainsFunc(s.Changes, providesInput) {
+		slices.ContainsFunc(s.differ.Changes, providesInput) {
 		s.unvalidated = append(s.unvalidated, d.String())
 		return false
 	}

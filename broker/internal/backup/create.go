@@ -60,7 +60,7 @@ func (s *Service) create(ctx context.Context, id string) (_ *storetag.RestorePoi
 // writeObjects writes all objects of a point except for the manifest, which it returns.
 func (s *Service) writeObjects(ctx context.Context, id string) (*restorepoint.Manifest, error) {
 	for number := 0; ; number++ {
-		a := attempt{Service: s, point: id, number: number}
+		a := attempt{service: s, point: id, number: number}
 		m, err := a.run(ctx)
 		if err == nil || number == maxAttempts-1 || ctx.Err() != nil {
 			return m, err
@@ -82,21 +82,21 @@ func (s *Service) writeObject(ctx context.Context, point, name string, data []by
 
 // attempt is one run through the steps of a backup, on the broker that leads it.
 type attempt struct {
-	*Service
-	point  string
-	number int
+	service *Service
+	point   string
+	number  int
 	// before is the metadata at the start of the attempt.
 	before *metadata.Image
 }
 
 func (a *attempt) run(ctx context.Context) (*restorepoint.Manifest, error) {
-	m := &restorepoint.Manifest{RestorePoint: storetag.RestorePoint{ID: a.point, ClusterID: a.opts.ClusterID}}
-	m.Retention = new(retentionOf(a.opts.Config().TopicDefaults))
+	m := &restorepoint.Manifest{RestorePoint: storetag.RestorePoint{ID: a.point, ClusterID: a.service.opts.ClusterID}}
+	m.Retention = new(retentionOf(a.service.opts.Config().TopicDefaults))
 	image, err := a.currentImage(ctx)
 	if err != nil {
 		return nil, err
 	}
-	earlier := coverageOf(image, a.opts.Config())
+	earlier := coverageOf(image, a.service.opts.Config())
 	if err := leadersOf(image, earlier.tiered).checkAvailable(); err != nil {
 		return nil, err
 	}
@@ -117,7 +117,7 @@ func (a *attempt) run(ctx context.Context) (*restorepoint.Manifest, error) {
 	if image, err = a.currentImage(ctx); err != nil {
 		return nil, err
 	}
-	covered := coverageOf(image, a.opts.Config())
+	covered := coverageOf(image, a.service.opts.Config())
 	covered.keepOnlyTopicsOf(earlier)
 	// Each broker has acted on metadata between the two images. If both have the same leaders, then no former leader
 	// has taken part, and no partition or coordinator has escaped the steps by moving.
@@ -127,7 +127,7 @@ func (a *attempt) run(ctx context.Context) (*restorepoint.Manifest, error) {
 	if m.Parts, err = a.upload(ctx, covered); err != nil {
 		return nil, err
 	}
-	m.Metadata, err = a.writeObject(ctx, a.point, fmt.Sprint("metadata.", a.number), encodeMetadata(image))
+	m.Metadata, err = a.service.writeObject(ctx, a.point, fmt.Sprint("metadata.", a.number), encodeMetadata(image))
 	if err != nil {
 		return nil, err
 	}
@@ -137,7 +137,7 @@ func (a *attempt) run(ctx context.Context) (*restorepoint.Manifest, error) {
 func (a *attempt) currentImage(ctx context.Context) (*metadata.Image, error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	return a.opts.CurrentImage(ctx)
+	return a.service.opts.CurrentImage(ctx)
 }
 
 // step makes all brokers take a step.
@@ -149,7 +149,7 @@ func (a *attempt) step(ctx context.Context, step step) ([]StepResult, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	args := StepArgs{Step: step, Point: a.point, Attempt: a.number, MetadataOffset: a.before.Offset()}
-	return callAll(ctx, a.Service, a.before.UnfencedBrokers(), Step, args, a.TakeStep)
+	return callAll(ctx, a.service, a.before.UnfencedBrokers(), Step, args, a.service.TakeStep)
 }
 
 // upload waits until all brokers have written their parts, and returns these.
@@ -171,7 +171,7 @@ func (a *attempt) upload(ctx context.Context, covered coverage) (parts []restore
 				parts = append(parts, *r.Part)
 			}
 		}
-		a.setProgress(min(uploaded, wanted), wanted)
+		a.service.setProgress(min(uploaded, wanted), wanted)
 		if len(parts) == len(results) {
 			return parts, nil
 		}
@@ -188,7 +188,7 @@ func (a *attempt) verify(ctx context.Context, covered coverage, m *restorepoint.
 	// The segments of a deleted topic may have been removed before its leaders listed them.
 	covered.exclude("deleted during the backup", func(t *metadata.Topic) bool { return image.TopicByID(t.ID) == nil })
 	m.Covered, m.Uncovered = covered.names, covered.uncovered
-	c, err := readContent(ctx, a.opts.Catalog, m)
+	c, err := readContent(ctx, a.service.opts.Catalog, m)
 	if err != nil {
 		return err
 	}

@@ -219,7 +219,7 @@ func (s *Service) tierEnd(r *replica.Replica) (end kafka.Offset) {
 // writeRoundLocked brings the journal up to the high watermarks, and records the result for JournalStatus.
 func (s *Service) writeRoundLocked(ctx context.Context, isFinal bool) error {
 	s.updateCursorsLocked()
-	round := journalRound{Service: s, advanced: map[*cursor]cursor{}, readAfter: time.Now()}
+	round := journalRound{service: s, advanced: map[*cursor]cursor{}, readAfter: time.Now()}
 	err := round.run(ctx, isFinal)
 	switch {
 	case err == nil:
@@ -235,7 +235,7 @@ func (s *Service) writeRoundLocked(ctx context.Context, isFinal bool) error {
 
 // journalRound collects the entries of the next object of the journal.
 type journalRound struct {
-	*Service
+	service *Service
 	entries []journal.Entry
 	size    int
 	// readAfter is a time before the entries were read.
@@ -246,12 +246,13 @@ type journalRound struct {
 
 func (r *journalRound) run(ctx context.Context, isFinal bool) error {
 	var readErr error // A damaged log must not stop the journal of the others.
-	for _, c := range r.writer.cursors {
+	for _, c := range r.service.writer.cursors {
 		if !c.isDue(isFinal) {
 			continue
 		}
 		for working, end := *c, c.replica.Log().HighWatermark(); ; {
-			e, err := working.read(r.tierEnd(c.replica), end, r.writer.point.Load().bases[idOf(c.replica)])
+			e, err := working.read(r.service.tierEnd(c.replica), end,
+				r.service.writer.point.Load().bases[idOf(c.replica)])
 			if err != nil {
 				readErr = errUnreadableLog
 				r.markUnreadable(c, err)
@@ -272,13 +273,15 @@ func (r *journalRound) run(ctx context.Context, isFinal bool) error {
 func (r *journalRound) markUnreadable(c *cursor, err error) {
 	r.markBehind()
 	if !c.isUnreadable {
-		r.opts.Logger.Warn("Cannot read a partition for the journal",
+		r.service.opts.Logger.Warn("Cannot read a partition for the journal",
 			"partition", c.replica.TopicPartition().String(), "error", err)
 	}
 	c.isUnreadable = true
 }
 
-func (r *journalRound) markBehind() { r.writer.behindSinceMs.CompareAndSwap(0, time.Now().UnixMilli()) }
+func (r *journalRound) markBehind() {
+	r.service.writer.behindSinceMs.CompareAndSwap(0, time.Now().UnixMilli())
+}
 
 // add collects an entry, and stores the object if it is full.
 func (r *journalRound) add(ctx context.Context, e *journal.Entry) error {
@@ -296,25 +299,27 @@ func (r *journalRound) store(ctx context.Context) error {
 		return nil
 	}
 	r.markBehind()
-	ctx, cancel := context.WithTimeout(ctx, r.opts.Config().Store.Diskless.UploadTimeout)
+	ctx, cancel := context.WithTimeout(ctx, r.service.opts.Config().Store.Diskless.UploadTimeout)
 	defer cancel()
-	image := r.opts.Replicas.Image()
+	image := r.service.opts.Replicas.Image()
 	object := journal.Object{
-		Cluster: r.journalCluster(image.Restore()), Broker: r.opts.NodeID, TimeMs: r.readAfter.UnixMilli(),
+		Cluster: r.service.journalCluster(image.Restore()), Broker: r.service.opts.NodeID,
+		TimeMs:         r.readAfter.UnixMilli(),
 		NextProducerID: image.NextProducerID(), Entries: r.entries,
 	}
-	r.writer.sequence++
-	key := fmt.Sprintf("%s%d-%x-%012d", journal.Prefix, r.opts.NodeID, r.writer.process[:8], r.writer.sequence)
-	err := r.opts.Tier.CheckWritable()
-	if err != nil && IsRestoring(image, r.opts.Config()) {
-		err = r.opts.Tier.ConfirmOwner(ctx) // Another broker has just taken over the store.
+	r.service.writer.sequence++
+	key := fmt.Sprintf("%s%d-%x-%012d", journal.Prefix,
+		r.service.opts.NodeID, r.service.writer.process[:8], r.service.writer.sequence)
+	err := r.service.opts.Tier.CheckWritable()
+	if err != nil && IsRestoring(image, r.service.opts.Config()) {
+		err = r.service.opts.Tier.ConfirmOwner(ctx) // Another broker has just taken over the store.
 	}
 	if err == nil {
 		data := object.Encode()
-		err = r.opts.Tier.Store().Create(ctx, key, bytes.NewReader(data), int64(len(data)))
+		err = r.service.opts.Tier.Store().Create(ctx, key, bytes.NewReader(data), int64(len(data)))
 	}
 	if err == nil {
-		err = r.opts.Tier.ConfirmUpload(ctx)
+		err = r.service.opts.Tier.ConfirmUpload(ctx)
 	}
 	if err != nil {
 		return fmt.Errorf("write the journal: %w", err)

@@ -77,7 +77,7 @@ type restoreState struct {
 
 // restorer runs a restore on one broker.
 type restorer struct {
-	*Service
+	service *Service
 	// setPhase shows what the restore is doing.
 	setPhase func(string)
 }
@@ -139,7 +139,9 @@ func (r restorer) whileResponsible(ctx context.Context, f func(context.Context) 
 	ctx, cancel := context.WithCancel(ctx)
 	replaced := make(chan bool)
 	go func() {
-		_, err := r.opts.Metadata.Await(ctx, func(image *metadata.Image) bool { return !r.isResponsible(image) })
+		_, err := r.service.opts.Metadata.Await(ctx, func(image *metadata.Image) bool {
+			return !r.service.isResponsible(image)
+		})
 		cancel()
 		replaced <- err == nil
 	}()
@@ -156,7 +158,7 @@ func (r restorer) advance(ctx context.Context, state metadata.Restore) error {
 	if state.Stage == 0 {
 		return r.begin(ctx)
 	}
-	c, err := r.read(ctx, state.Point)
+	c, err := r.service.read(ctx, state.Point)
 	if err != nil {
 		return err
 	}
@@ -173,7 +175,7 @@ func (r restorer) advance(ctx context.Context, state metadata.Restore) error {
 
 // begin chooses the point and makes sure that the old cluster has stopped. It changes nothing before it has succeeded.
 func (r restorer) begin(ctx context.Context) error {
-	settings := r.opts.Config()
+	settings := r.service.opts.Config()
 	c, err := r.choose(ctx)
 	if err != nil {
 		return permanentError{err}
@@ -183,7 +185,7 @@ func (r restorer) begin(ctx context.Context) error {
 	}
 	if !settings.Backup.RestoreForce && !settings.Store.ReadOnly {
 		r.setPhase("checking that the old cluster has stopped")
-		if err := r.checkOldClusterStopped(ctx); err != nil {
+		if err := r.service.checkOldClusterStopped(ctx); err != nil {
 			return permanentError{err}
 		}
 		// The old cluster may have completed another point before it stopped.
@@ -191,7 +193,7 @@ func (r restorer) begin(ctx context.Context) error {
 			return permanentError{err}
 		}
 	}
-	r.opts.Logger.Info("Restoring the cluster", "store", r.opts.Tier.Store().String(), "point", c.ID,
+	r.service.opts.Logger.Info("Restoring the cluster", "store", r.service.opts.Tier.Store().String(), "point", c.ID,
 		"topics", len(c.Covered), "partitions", c.Partitions)
 	return r.commit(ctx, metadata.Restore{
 		Point:     c.ID,
@@ -218,7 +220,7 @@ func (s *Service) checkOldClusterStopped(ctx context.Context) error {
 // choose returns the point that moldau.restore.point selects, if this cluster can restore it.
 func (r restorer) choose(ctx context.Context) (*content, error) {
 	r.setPhase("reading the restore point")
-	settings := r.opts.Config()
+	settings := r.service.opts.Config()
 	id := settings.Backup.RestorePoint
 	if id == config.LatestRestorePoint {
 		latest, err := r.latestPoint(ctx)
@@ -227,16 +229,16 @@ func (r restorer) choose(ctx context.Context) (*content, error) {
 		}
 		id = latest
 	}
-	c, err := r.read(ctx, id)
+	c, err := r.service.read(ctx, id)
 	switch {
 	case errors.Is(err, restorepoint.ErrDamaged):
 		return nil, fmt.Errorf("%w; list the others with 'moldau backup list URL', and choose one with --point", err)
 	case err != nil:
 		return nil, err
-	case c.ClusterID == r.opts.ClusterID:
+	case c.ClusterID == r.service.opts.ClusterID:
 		return nil, fmt.Errorf("the new cluster has the ID %s of the old one, so the store could not tell them apart: "+
 			"start with new directories in log.dirs and another cluster ID", c.ClusterID)
-	case c.hasACLs() && !settings.HasAuthorizer && !r.opts.IgnoresACLs:
+	case c.hasACLs() && !settings.HasAuthorizer && !r.service.opts.IgnoresACLs:
 		return nil, errors.New("the restore point has ACLs, but this broker has no authorizer: " +
 			"set authorizer.class.name=" + config.StandardAuthorizer + " and super.users; or, only if every client " +
 			"that reaches the listeners may do everything, set authorizer.class.name= without a value")
@@ -246,10 +248,10 @@ func (r restorer) choose(ctx context.Context) (*content, error) {
 
 // latestPoint returns the ID of the newest point in the store.
 func (r restorer) latestPoint(ctx context.Context) (string, error) {
-	if err := r.opts.Catalog.Refresh(ctx); err != nil {
+	if err := r.service.opts.Catalog.Refresh(ctx); err != nil {
 		return "", err
 	}
-	points := r.opts.Catalog.Describe()
+	points := r.service.opts.Catalog.Describe()
 	if len(points) == 0 {
 		return "", errors.New("the store has no restore point: check the URL, including its prefix")
 	}
@@ -259,9 +261,9 @@ func (r restorer) latestPoint(ctx context.Context) (string, error) {
 // checkTakeOver returns an error if the old cluster has been running since the restore chose the point with this ID,
 // and is either still running or has made that choice out of date. A forced restore checks neither.
 func (r restorer) checkTakeOver(ctx context.Context, id string) error {
-	settings := r.opts.Config().Backup
-	err := r.checkOldClusterStopped(ctx)
-	wantsLatest := r.opts.Metadata.Image().Restore().IsLatest && settings.RestorePoint != id
+	settings := r.service.opts.Config().Backup
+	err := r.service.checkOldClusterStopped(ctx)
+	wantsLatest := r.service.opts.Metadata.Image().Restore().IsLatest && settings.RestorePoint != id
 	if err != nil || settings.RestoreForce || !wantsLatest {
 		return err
 	}
@@ -304,7 +306,7 @@ func (s *Service) read(ctx context.Context, id string) (*content, error) {
 
 // awaitBrokers waits for the brokers on which the partitions are to be placed.
 func (r restorer) awaitBrokers(ctx context.Context, c *content) error {
-	settings := r.opts.Config()
+	settings := r.service.opts.Config()
 	wanted := settings.Backup.RestoreBrokers
 	if wanted == 0 && settings.IsController {
 		wanted = max(len(settings.Voters), len(settings.BootstrapServers))
@@ -328,13 +330,13 @@ func (r restorer) awaitCluster(ctx context.Context, obstacle func(*metadata.Imag
 	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	var last error
-	image, err := r.opts.Metadata.Await(ctx, func(image *metadata.Image) bool {
+	image, err := r.service.opts.Metadata.Await(ctx, func(image *metadata.Image) bool {
 		last = obstacle(image)
 		if last != nil {
 			r.setPhase(last.Error())
 		}
 		// The last broker to join may have the lowest ID. That broker must then take the next step, not this one.
-		return last == nil && r.isResponsible(image)
+		return last == nil && r.service.isResponsible(image)
 	})
 	if last != nil {
 		return nil, last
@@ -347,19 +349,19 @@ func (r restorer) importTopics(ctx context.Context, c *content, next metadata.Re
 	if err := r.importSegments(ctx, c); err != nil {
 		return err
 	}
-	if next.JournalUntilMs, err = r.journalEnd(ctx, next); err != nil {
+	if next.JournalUntilMs, err = r.service.journalEnd(ctx, next); err != nil {
 		return err
 	}
 	if next.JournalUntilMs != 0 {
 		r.setPhase("reading the journal of diskless topics")
 	}
-	plan, err := r.planJournal(ctx, c, next)
+	plan, err := r.service.planJournal(ctx, c, next)
 	if err != nil {
 		return err
 	}
-	brokers := r.opts.Metadata.Image().NumBrokers()
-	former := predecessors{r.opts.Tier.FormerOwners(), r.opts.Tier.UsedNumbers()}
-	return r.commit(ctx, next, c.topicRecords(r.opts.Config(), brokers, former, plan))
+	brokers := r.service.opts.Metadata.Image().NumBrokers()
+	former := predecessors{r.service.opts.Tier.FormerOwners(), r.service.opts.Tier.UsedNumbers()}
+	return r.commit(ctx, next, c.topicRecords(r.service.opts.Config(), brokers, former, plan))
 }
 
 // importSegments takes over the store, and makes the segments of the point known to the cluster.
@@ -369,23 +371,23 @@ func (r restorer) importSegments(ctx context.Context, c *content) error {
 	}
 	r.setPhase("importing the segments and topics")
 	check := func(ctx context.Context) error { return r.checkTakeOver(ctx, c.ID) }
-	if err := r.opts.Tier.TakeOver(ctx, check); err != nil {
+	if err := r.service.opts.Tier.TakeOver(ctx, check); err != nil {
 		return err
 	}
-	if err := r.opts.Tier.Import(ctx, c.partitions); err != nil {
+	if err := r.service.opts.Tier.Import(ctx, c.partitions); err != nil {
 		return err
 	}
-	return r.flush(ctx)
+	return r.service.flush(ctx)
 }
 
 // loadEverywhere waits until the leaders serve the restored records, and then makes all brokers run Load.
 func (r restorer) loadEverywhere(ctx context.Context, c *content) error {
 	if len(c.groups) > 0 {
-		if err := r.opts.CreateTopic(ctx, kafka.ConsumerOffsetsTopic); err != nil {
+		if err := r.service.opts.CreateTopic(ctx, kafka.ConsumerOffsetsTopic); err != nil {
 			return err
 		}
 	}
-	if _, err := r.opts.CurrentImage(ctx); err != nil {
+	if _, err := r.service.opts.CurrentImage(ctx); err != nil {
 		return err
 	}
 	before, err := r.awaitCluster(ctx, checkRecovered)
@@ -397,7 +399,7 @@ func (r restorer) loadEverywhere(ctx context.Context, c *content) error {
 	if args.Short, err = r.findShort(ctx, before, args); err != nil {
 		return err
 	}
-	if _, err := callAll(ctx, r.Service, before.UnfencedBrokers(), Load, args, r.Load); err != nil {
+	if _, err := callAll(ctx, r.service, before.UnfencedBrokers(), Load, args, r.service.Load); err != nil {
 		return err
 	}
 	return r.checkLeaders(ctx, before, nil)
@@ -405,7 +407,7 @@ func (r restorer) loadEverywhere(ctx context.Context, c *content) error {
 
 // checkLeaders returns an error if a coordinator, or a leader of one of the topics, has changed since the image before.
 func (r restorer) checkLeaders(ctx context.Context, before *metadata.Image, topics []*metadata.Topic) error {
-	after, err := r.opts.CurrentImage(ctx)
+	after, err := r.service.opts.CurrentImage(ctx)
 	if err != nil {
 		return err
 	}
@@ -415,7 +417,7 @@ func (r restorer) checkLeaders(ctx context.Context, before *metadata.Image, topi
 // findShort returns the partitions that lack records of the point. Without moldau.restore.skip.damaged, it returns an
 // error if there are any.
 func (r restorer) findShort(ctx context.Context, before *metadata.Image, args LoadArgs) ([]ShortPartition, error) {
-	results, err := callAll(ctx, r.Service, before.UnfencedBrokers(), FindShort, args, r.FindShort)
+	results, err := callAll(ctx, r.service, before.UnfencedBrokers(), FindShort, args, r.service.FindShort)
 	if err != nil {
 		return nil, err
 	}
@@ -429,8 +431,8 @@ func (r restorer) findShort(ctx context.Context, before *metadata.Image, args Lo
 		names = append(names, p.TopicPartition)
 	}
 	err = partitionsError("these partitions do not have all records of the restore point", names)
-	if err != nil && r.opts.Config().Backup.SkipDamaged {
-		r.opts.Logger.Warn("The restore has skipped damaged segments", "result", err)
+	if err != nil && r.service.opts.Config().Backup.SkipDamaged {
+		r.service.opts.Logger.Warn("The restore has skipped damaged segments", "result", err)
 		return short, nil
 	}
 	return nil, err
@@ -453,7 +455,7 @@ func checkRecovered(image *metadata.Image) error {
 func (r restorer) commit(ctx context.Context, next metadata.Restore, records []metadata.Record) error {
 	var tags kmsg.Tags
 	tags.Set(extension.RestoreTag, metadata.EncodeAll(slices.Insert(records, 0, metadata.Record(next.Record()))))
-	resp, err := r.allocateProducerIDs(ctx, tags)
+	resp, err := r.service.allocateProducerIDs(ctx, tags)
 	switch {
 	case errors.Is(err, kerr.InvalidRequest):
 		return permanentError{fmt.Errorf("the active controller has rejected the restore; see its log: %w", err)}
@@ -463,24 +465,26 @@ func (r restorer) commit(ctx context.Context, next metadata.Restore, records []m
 		return permanentError{errors.New("the active controller does not support restores: run the same version of " +
 			"Moldau on all nodes")}
 	}
-	_, err = r.opts.Metadata.Await(ctx, func(image *metadata.Image) bool { return image.Restore().Stage >= next.Stage })
+	_, err = r.service.opts.Metadata.Await(ctx, func(image *metadata.Image) bool {
+		return image.Restore().Stage >= next.Stage
+	})
 	return err
 }
 
 // finish logs and returns the report of a complete restore.
 func (r restorer) finish(ctx context.Context, image *metadata.Image) *restorepoint.Report {
-	id, log := image.Restore().Point, r.opts.Logger
-	c, err := r.read(ctx, id)
+	id, log := image.Restore().Point, r.service.opts.Logger
+	c, err := r.service.read(ctx, id)
 	if err != nil {
 		log.Warn("The restore is complete, but its restore point cannot be described", "point", id, "error", err)
 		return &restorepoint.Report{Point: storetag.RestorePoint{ID: id}, Unknown: err.Error()}
 	}
-	r.restoring.content.Store(nil)
+	r.service.restoring.content.Store(nil)
 	report := c.report(image)
-	report.HasConnectors = image.Topic(r.opts.Config().HTTP.Connect.Topics["config"]) != nil
+	report.HasConnectors = image.Topic(r.service.opts.Config().HTTP.Connect.Topics["config"]) != nil
 	log.Info("The restore is complete", "point", id, "time", human.Time(c.Time),
 		"age", human.Duration(time.Since(c.Time)), "topics", abbreviate(c.Covered), "groups", c.Groups)
-	report.Journal = r.journalReport(ctx, c, image.Restore())
+	report.Journal = r.service.journalReport(ctx, c, image.Restore())
 	if report.Journal != nil {
 		logJournalReport(log, id, report.Journal)
 	}

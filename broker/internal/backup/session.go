@@ -81,7 +81,7 @@ type participant struct {
 
 // session is a broker's state for one attempt of a backup.
 type session struct {
-	*Service
+	service *Service
 	point   string
 	attempt int
 	// next is the step that the broker expects.
@@ -150,7 +150,7 @@ func (p *participant) beginLocked(s *Service, args StepArgs) error {
 		return kafka.Errorf(kerr.InvalidRequest, "The ID of the restore point is malformed.")
 	}
 	p.endLocked()
-	started := &session{Service: s, point: args.Point, attempt: args.Attempt}
+	started := &session{service: s, point: args.Point, attempt: args.Attempt}
 	started.idle = time.AfterFunc(sessionTimeout, func() { p.end(started) })
 	p.session = started
 	return nil
@@ -190,22 +190,22 @@ func (s *session) take(ctx context.Context, args StepArgs) (_ StepResult, err er
 	defer cancel()
 	switch args.Step {
 	case stepBegin:
-		if err = s.opts.Metadata.WaitOffset(ctx, args.MetadataOffset); err == nil {
-			err = s.opts.Tier.PrepareUpload(ctx)
+		if err = s.service.opts.Metadata.WaitOffset(ctx, args.MetadataOffset); err == nil {
+			err = s.service.opts.Tier.PrepareUpload(ctx)
 		}
 		if err == nil {
-			s.cut, err = s.opts.Tier.BeginCut()
+			s.cut, err = s.service.opts.Tier.BeginCut()
 		}
 	case stepHold:
 		ctx, cancel := context.WithTimeout(ctx, drainTimeout)
 		defer cancel()
-		s.hold, err = s.opts.Transactions.HoldCommits(ctx, holdLease)
+		s.hold, err = s.service.opts.Transactions.HoldCommits(ctx, holdLease)
 	case stepSaveOffsets:
-		commits, commitsErr := s.opts.Groups.SaveCommits(ctx)
-		shares, sharesErr := s.opts.Groups.SaveShareOffsets(ctx)
+		commits, commitsErr := s.service.opts.Groups.SaveCommits(ctx)
+		shares, sharesErr := s.service.opts.Groups.SaveShareOffsets(ctx)
 		s.groups, err = append(shares, commits...), cmp.Or(commitsErr, sharesErr)
 	case stepCut:
-		s.image = s.opts.Replicas.Image()
+		s.image = s.service.opts.Replicas.Image()
 		if err = s.cut.FixEnds(); err == nil {
 			err = s.listPrepared(ctx)
 		}
@@ -222,7 +222,7 @@ func (s *session) take(ctx context.Context, args StepArgs) (_ StepResult, err er
 // listPrepared notes the open transactions with two-phase commit. A restore aborts them although their applications may
 // have decided to commit, so it must name them. None of them can commit during the hold.
 func (s *session) listPrepared(ctx context.Context) error {
-	listing, err := s.opts.Transactions.List(ctx, func(t *txnstate.Transaction) bool {
+	listing, err := s.service.opts.Transactions.List(ctx, func(t *txnstate.Transaction) bool {
 		return t.State == txnstate.Ongoing && t.IsTwoPhase()
 	})
 	for _, r := range listing.Records {
@@ -261,7 +261,8 @@ func (s *session) writePart(ctx context.Context, progress func(done, total int))
 	if p.partitions, err = s.cut.Upload(ctx, progress); err != nil {
 		return result, err
 	}
-	object, err := s.writeObject(ctx, s.point, fmt.Sprintf("broker-%d.%d", s.opts.NodeID, s.attempt), p.encode())
+	name := fmt.Sprintf("broker-%d.%d", s.service.opts.NodeID, s.attempt)
+	object, err := s.service.writeObject(ctx, s.point, name, p.encode())
 	if err != nil {
 		return result, err
 	}
@@ -275,9 +276,9 @@ func (s *session) copySchemas(ctx context.Context) (all []copiedPartition, err e
 	if topic == nil {
 		return nil, nil
 	}
-	log := replica.CoordinatorLog{Replicas: s.opts.Replicas}
+	log := replica.CoordinatorLog{Replicas: s.service.opts.Replicas}
 	for index, p := range topic.Partitions() {
-		if p.Leader != s.opts.NodeID {
+		if p.Leader != s.service.opts.NodeID {
 			continue
 		}
 		tp, copied := kafka.TopicPartition{Topic: topic.Name, Partition: index}, copiedPartition{partition: index}

@@ -37,7 +37,7 @@ var errNotOnDisk = errors.New("the first records of the partition are only in th
 
 // index keeps a schedule in step with a replica's log. One goroutine calls advance.
 type index struct {
-	*Service
+	service *Service
 	replica *replica.Replica
 	name    kafka.TopicPartition
 	// position is that of the last commit, for readers that must not wait for mu.
@@ -79,7 +79,7 @@ func (x *index) openLocked(log *storage.Log) (err error) {
 		x.mustRebuild = true
 	}
 	if x.store == nil {
-		if x.store, err = x.openStore(fmt.Sprint(x.replica.TopicID(), "-", x.name.Partition)); err != nil {
+		if x.store, err = x.service.openStore(fmt.Sprint(x.replica.TopicID(), "-", x.name.Partition)); err != nil {
 			return err
 		}
 		x.schedule, err = schedule.Open(x.store)
@@ -87,7 +87,7 @@ func (x *index) openLocked(log *storage.Log) (err error) {
 		x.mustRebuild = x.mustRebuild || err != nil || 0 < x.schedule.Next && x.schedule.Next < log.FirstDirtyOffset()
 	}
 	if x.mustRebuild || !x.matches(log) {
-		x.opts.Logger.Info("Rebuilding the index of a delay topic from its log", "partition", x.name.String())
+		x.service.opts.Logger.Info("Rebuilding the index of a delay topic from its log", "partition", x.name.String())
 		log.SetIndexEnd(0)
 		if err = x.store.Clear(); err == nil {
 			x.schedule, err = schedule.Open(x.store)
@@ -122,8 +122,8 @@ func (x *index) mayReadTier(log *storage.Log) bool {
 // advance applies some of the records below the last stable offset, and reports whether it has made progress.
 func (x *index) advance(ctx context.Context) (hasAdvanced bool, err error) {
 	select {
-	case x.indexing <- struct{}{}:
-		defer func() { <-x.indexing }()
+	case x.service.indexing <- struct{}{}:
+		defer func() { <-x.service.indexing }()
 	case <-ctx.Done():
 		return false, ctx.Err()
 	}

@@ -79,16 +79,16 @@ func (l *leader) step() error {
 	switch {
 	case err != nil:
 		return err
-	case l.opts.IsPaused():
+	case l.service.opts.IsPaused():
 		return pause.For(l.ctx, linger)
 	case outbox != l.sent.Load() && (outbox != l.initial || isDueSoon):
-		return l.send(outbox, l.opts.Clock.Passed())
+		return l.send(outbox, l.service.opts.Clock.Passed())
 	case isDueSoon && dueMs <= now.UnixMilli(), !isDueSoon && outbox.Count > 0:
 		return l.fillOutbox(outbox, now)
 	case isDueSoon:
-		l.await(time.UnixMilli(dueMs).Sub(l.opts.Clock.Passed()))
+		l.await(time.UnixMilli(dueMs).Sub(l.service.opts.Clock.Passed()))
 	default:
-		l.await(now.Add(pollInterval).Sub(l.opts.Clock.Passed()))
+		l.await(now.Add(pollInterval).Sub(l.service.opts.Clock.Passed()))
 	}
 	return nil
 }
@@ -97,7 +97,7 @@ func (l *leader) step() error {
 // attempt, because the last stable offset never reaches the current end of a log with overlapping transactions.
 func (l *leader) applyLog(epoch kafka.LeaderEpoch) (time.Time, error) {
 	if l.goal == nil || l.goal.epoch != epoch {
-		l.goal = &goal{epoch, l.checkClock(), l.opts.Clock.Passed(), l.replica.Log().LogEndOffset()}
+		l.goal = &goal{epoch, l.service.checkClock(), l.service.opts.Clock.Passed(), l.replica.Log().LogEndOffset()}
 	}
 	g := l.goal
 	if err := l.catchUp(g.end); err != nil {
@@ -135,7 +135,7 @@ func (l *leader) beginRound(s *schedule.Schedule, epoch kafka.LeaderEpoch) {
 
 // fillOutbox replaces the outbox, whose records the target has committed, with the records that are due, if any.
 func (l *leader) fillOutbox(last *schedule.Outbox, now time.Time) error {
-	target, partitions, err := l.targetOf(l.target)
+	target, partitions, err := l.service.targetOf(l.target)
 	if err != nil {
 		return err
 	}
@@ -161,18 +161,18 @@ func (l *leader) fillOutbox(last *schedule.Outbox, now time.Time) error {
 // send writes a committed outbox to the target. If the outbox is empty, send only verifies that the target still has
 // the records that were delivered earlier.
 func (l *leader) send(o *schedule.Outbox, now time.Time) error {
-	tp := kafka.TopicPartition{Topic: l.target, Partition: o.Partition % max(1, l.numPartitions(l.target))}
+	tp := kafka.TopicPartition{Topic: l.target, Partition: o.Partition % max(1, l.service.numPartitions(l.target))}
 	d := Delivery{To: tp, OutboxHeader: o.OutboxHeader, Batch: o.Delivery(max(o.DueMs, now.UnixMilli()))}
 	d.IsTakeover = o.ProducerID != l.producer
 	var result DeliveryResult
-	_, _, err := l.targetOf(l.target)
-	switch p := l.opts.Replicas.Image().Partition(tp); {
+	_, _, err := l.service.targetOf(l.target)
+	switch p := l.service.opts.Replicas.Image().Partition(tp); {
 	case err != nil:
 		return err
 	case p == nil || p.Leader == kafka.NoNode:
 		err = kerr.LeaderNotAvailable
-	case p.Leader == l.opts.NodeID:
-		result, err = l.Receive(l.ctx, d)
+	case p.Leader == l.service.opts.NodeID:
+		result, err = l.service.Receive(l.ctx, d)
 	default:
 		result, err = call(l.ctx, l.client, p.Leader, Deliver, d)
 	}
@@ -209,9 +209,9 @@ func (l *leader) reportMismatch() {
 	if result == (DeliveryResult{}) {
 		return
 	}
-	l.Lost.Add(result.Missing)
-	l.Repeated.Add(result.Surplus)
-	l.opts.Logger.Error("A delay topic and its target disagree about which records have been delivered",
+	l.service.Lost.Add(result.Missing)
+	l.service.Repeated.Add(result.Surplus)
+	l.service.opts.Logger.Error("A delay topic and its target disagree about which records have been delivered",
 		"partition", l.name.String(), "target", l.target, "lost", result.Missing, "repeated", result.Surplus,
 		"hint", "this follows an unclean election, a power failure, a mirror's failover or a recreated target; "+
 			"lost records can be read from the delay topic until it is compacted")

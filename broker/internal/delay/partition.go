@@ -46,7 +46,7 @@ type partition struct {
 
 func newPartition(ctx context.Context, s *Service, r *replica.Replica) *partition {
 	p := &partition{target: r.Log().Config().Queue.DelayTarget, wake: make(chan struct{}, 1)}
-	p.Service, p.replica, p.name = s, r, r.TopicPartition()
+	p.service, p.replica, p.name = s, r, r.TopicPartition()
 	p.position.Store(&schedule.Position{})
 	p.ctx, p.stop = context.WithCancel(ctx)
 	return p
@@ -54,13 +54,13 @@ func newPartition(ctx context.Context, s *Service, r *replica.Replica) *partitio
 
 func (p *partition) run() {
 	defer p.replica.OnHighWatermark(func(kafka.Offset) { notify(p.wake) })()
-	l := &leader{partition: p, epoch: kafka.NoLeaderEpoch, client: p.newClient(2 * deliveryTimeout)}
+	l := &leader{partition: p, epoch: kafka.NoLeaderEpoch, client: p.service.newClient(2 * deliveryTimeout)}
 	defer l.client.Close()
 	for p.ctx.Err() == nil {
 		began := time.Now()
 		_ = retryPolicy.Retry(p.ctx, l.step, func(err error, _ int) bool { // It fails only if p.ctx is done.
 			if time.Since(began) >= problemDelay && p.ctx.Err() == nil && p.problem.Swap(new(err.Error())) == nil {
-				p.opts.Logger.Warn("A replica of a delay topic makes no progress", "partition", p.name.String(),
+				p.service.opts.Logger.Warn("A replica of a delay topic makes no progress", "partition", p.name.String(),
 					"target", p.target, "error", err,
 					"hint", "fix the cause in the error field; the records keep waiting")
 			}
@@ -120,9 +120,9 @@ func (s *Service) Status(include func(topic string) bool) []delaytag.PartitionSt
 // exists, by creating a delay topic for it.
 func (p *partition) status(mayDescribeTarget bool) delaytag.PartitionStatus {
 	status := delaytag.PartitionStatus{
-		Topic: p.name.Topic, Partition: p.name.Partition, Target: p.target, Limit: p.limit(p.replica),
+		Topic: p.name.Topic, Partition: p.name.Partition, Target: p.target, Limit: p.service.limit(p.replica),
 		Delivered: p.delivered.Load(), Replaced: p.replaced.Load(), Canceled: p.canceled.Load(),
-		Unindexed: int64(p.replica.Log().HighWatermark()), ClockOffsetMs: p.ClockOffset().Milliseconds(),
+		Unindexed: int64(p.replica.Log().HighWatermark()), ClockOffsetMs: p.service.ClockOffset().Milliseconds(),
 	}
 	_ = p.view(func(s *schedule.Schedule) { // An error that lasts becomes the problem.
 		status.Waiting, status.Unindexed = s.Waiting, max(0, status.Unindexed-int64(s.Next))
@@ -133,12 +133,12 @@ func (p *partition) status(mayDescribeTarget bool) delaytag.PartitionStatus {
 		}
 		if ok {
 			status.NextDue = time.UnixMilli(dueMs).UTC()
-			status.OverdueMs = max(0, p.opts.Clock.Passed().UnixMilli()-dueMs)
+			status.OverdueMs = max(0, p.service.opts.Clock.Passed().UnixMilli()-dueMs)
 		}
 	})
 	if problem := p.problem.Load(); problem != nil {
 		status.Problem = *problem
-	} else if _, _, err := p.targetOf(p.target); err != nil && mayDescribeTarget {
+	} else if _, _, err := p.service.targetOf(p.target); err != nil && mayDescribeTarget {
 		status.Problem = err.Error()
 	}
 	return status

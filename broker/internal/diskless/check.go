@@ -87,7 +87,7 @@ func (s *Service) handleReferences(t target, from kafka.Offset) (page reply, _ e
 
 // objectCheck compares the references of all leaders with the store.
 type objectCheck struct {
-	*Service
+	service *Service
 	tiering.ObjectCheck
 	// sizes holds the size of each listed object.
 	sizes map[record.ObjectID]int64
@@ -179,7 +179,7 @@ func (c *objectCheck) readReferences(
 func (c *objectCheck) callReferences(
 	ctx context.Context, topicID kafka.UUID, index int32, from kafka.Offset,
 ) (reply, error) {
-	image := c.opts.Replicas.Image()
+	image := c.service.opts.Replicas.Image()
 	topic := image.TopicByID(topicID)
 	if topic == nil {
 		return reply{}, nil
@@ -191,10 +191,10 @@ func (c *objectCheck) callReferences(
 		return reply{}, kerr.LeaderNotAvailable
 	case !leader.Supports(extension.DisklessFeature):
 		return reply{}, nil
-	case leader.ID == c.opts.NodeID:
-		return c.handleReferences(call.partition, from)
+	case leader.ID == c.service.opts.NodeID:
+		return c.service.handleReferences(call.partition, from)
 	}
-	return replyOf(c.peers[cleanupPeer].Do(ctx, p.Leader, call.request()))
+	return replyOf(c.service.peers[cleanupPeer].Do(ctx, p.Leader, call.request()))
 }
 
 // readObjects adds the objects of the references to c.contents. It downloads each object once, because a request for
@@ -211,7 +211,7 @@ func (c *objectCheck) readObjects(ctx context.Context, references []record.Batch
 		c.contents[id] = nil
 		if whole := (record.Location{Object: id, Size: int32(c.sizes[id])}); c.Verify && whole.Size > 0 {
 			downloads.Go(func() error {
-				data, err := c.objects.ReadFromStore(ctx, whole)
+				data, err := c.service.objects.ReadFromStore(ctx, whole)
 				if isLost(err) {
 					return nil // checkReference reports it.
 				}
@@ -252,7 +252,7 @@ func (c *objectCheck) checkReference(ctx context.Context, topic *metadata.Topic,
 	if isVerified || !c.Verify && !c.Suspects[key] && int64(at.Position)+int64(at.Size) <= c.sizes[at.Object] {
 		return nil
 	}
-	data, cause := c.objects.ReadFromStore(ctx, at)
+	data, cause := c.service.objects.ReadFromStore(ctx, at)
 	if cause == nil {
 		cause = b.Resolve(data)
 	}

@@ -96,15 +96,15 @@ func (s *Service) handleFence(
 
 // collector is the state of the cleanup between its rounds.
 type collector struct {
-	*Service
-	listed map[record.ObjectID]objstore.Object
+	service *Service
+	listed  map[record.ObjectID]objstore.Object
 	// unused holds the objects that the last complete round has found unused.
 	unused  map[record.ObjectID]bool
 	deleted atomic.Int64
 }
 
 func (s *Service) runCleanup() {
-	c := &collector{Service: s}
+	c := &collector{service: s}
 	for pause.For(s.ctx, s.settings().CleanupInterval) == nil {
 		s.requestRolls(s.ctx)
 		if !s.opts.Tier.IsLowestBroker() || s.opts.Tier.CheckWritable() != nil || s.opts.Restoring() {
@@ -119,7 +119,7 @@ func (s *Service) runCleanup() {
 func (c *collector) round(ctx context.Context) error {
 	listed := map[record.ObjectID]objstore.Object{}
 	var candidates []record.ObjectID
-	for o, err := range c.opts.Tier.Store().List(ctx, objects.Prefix) {
+	for o, err := range c.service.opts.Tier.Store().List(ctx, objects.Prefix) {
 		if err != nil {
 			return err
 		}
@@ -148,7 +148,7 @@ func (c *collector) findUnused(ctx context.Context, candidates []record.ObjectID
 	if len(candidates) == 0 {
 		return nil, nil
 	}
-	before := c.opts.Replicas.Image()
+	before := c.service.opts.Replicas.Image()
 	call := &message{method: methodFence, metadataOffset: before.Offset()}
 	for _, id := range candidates {
 		call.candidates.Add(id)
@@ -161,8 +161,8 @@ func (c *collector) findUnused(ctx context.Context, candidates []record.ObjectID
 		}
 		candidates = slices.DeleteFunc(candidates, referenced.Contains)
 	}
-	if len(candidates) > 0 && c.opts.Kept != nil {
-		isKept, err := c.opts.Kept(ctx)
+	if len(candidates) > 0 && c.service.opts.Kept != nil {
+		isKept, err := c.service.opts.Kept(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -171,7 +171,7 @@ func (c *collector) findUnused(ctx context.Context, candidates []record.ObjectID
 	if len(candidates) == 0 {
 		return nil, nil
 	}
-	after, err := c.opts.CurrentImage(ctx)
+	after, err := c.service.opts.CurrentImage(ctx)
 	if err == nil && !hasSamePlacement(before, after) {
 		err = errors.New("replicas have moved during the search; the next one will try again")
 	}
@@ -180,10 +180,10 @@ func (c *collector) findUnused(ctx context.Context, candidates []record.ObjectID
 
 // callFence runs handleFence on a broker. It calls this broker directly, whose listeners close first in a shutdown.
 func (c *collector) callFence(ctx context.Context, broker kafka.NodeID, call *message) (segment.ObjectSet, error) {
-	if broker == c.opts.NodeID {
-		return c.handleFence(ctx, call.candidates, call.metadataOffset)
+	if broker == c.service.opts.NodeID {
+		return c.service.handleFence(ctx, call.candidates, call.metadataOffset)
 	}
-	r, err := replyOf(c.peers[cleanupPeer].Do(ctx, broker, call.request()))
+	r, err := replyOf(c.service.peers[cleanupPeer].Do(ctx, broker, call.request()))
 	if err != nil {
 		return nil, err
 	}
@@ -214,14 +214,14 @@ func hasSamePlacement(before, after *metadata.Image) bool {
 func (c *collector) delete(ctx context.Context, ids []record.ObjectID) error {
 	for batch := range slices.Chunk(ids, deletionBatch) {
 		// Another cluster may have been restored from these objects since the last check.
-		if err := c.opts.Tier.ConfirmOwner(ctx); err != nil {
+		if err := c.service.opts.Tier.ConfirmOwner(ctx); err != nil {
 			return err
 		}
 		deletions, ctx := errgroup.WithContext(ctx)
-		deletions.SetLimit(c.opts.Config().Store.Deleters)
+		deletions.SetLimit(c.service.opts.Config().Store.Deleters)
 		for _, id := range batch {
 			deletions.Go(func() error {
-				err := c.opts.Tier.Store().Delete(ctx, objects.Key(id))
+				err := c.service.opts.Tier.Store().Delete(ctx, objects.Key(id))
 				if err == nil {
 					c.deleted.Add(1)
 				}
@@ -247,10 +247,10 @@ func (c *collector) report(err error) {
 			status.Oldest = o.Modified
 		}
 	}
-	if err != nil && c.ctx.Err() == nil {
+	if err != nil && c.service.ctx.Err() == nil {
 		status.Error = err.Error()
 	}
-	if last := c.cleanup.Swap(status); status.Error != "" && (last == nil || last.Error == "") {
-		c.opts.Logger.Warn("Cannot delete the unused objects of diskless topics, retrying", "error", err)
+	if last := c.service.cleanup.Swap(status); status.Error != "" && (last == nil || last.Error == "") {
+		c.service.opts.Logger.Warn("Cannot delete the unused objects of diskless topics, retrying", "error", err)
 	}
 }

@@ -19,7 +19,7 @@ import (
 
 // authenticator implements service.Authenticator.
 type authenticator struct {
-	*Gateway
+	gateway *Gateway
 	backend Backend
 	// users and brokers are the advertised listeners for HTTP users and for other brokers.
 	users, brokers config.Listener
@@ -69,11 +69,11 @@ func (g *Gateway) clientCAs() (all []*x509.Certificate) {
 }
 
 func (a authenticator) IsRequired() bool {
-	return a.clientAuth(a.users) == tls.RequireAndVerifyClientCert
+	return a.gateway.clientAuth(a.users) == tls.RequireAndVerifyClientCert
 }
 
 func (a authenticator) RedeemToken(ctx context.Context, token string, from netip.Addr) (*service.Grant, error) {
-	proof, err := a.redeemLoginToken(ctx, a.backend, from, token)
+	proof, err := a.gateway.redeemLoginToken(ctx, a.backend, from, token)
 	if err != nil {
 		return nil, service.Errorf(http.StatusServiceUnavailable, "The broker that has issued this login token does "+
 			"not respond; try again, or get a new token: %v", err)
@@ -91,12 +91,12 @@ func (a authenticator) RedeemToken(ctx context.Context, token string, from netip
 func (a authenticator) VerifyCertificate(chain []*x509.Certificate, from netip.Addr) (*service.Grant, error) {
 	var proof authn.Proof
 	var errs []error
-	for _, name := range a.certificateListeners() {
+	for _, name := range a.gateway.certificateListeners() {
 		if boundAddr(a.backend.Listeners, name).IsLoopback() && !from.IsLoopback() {
 			continue
 		}
 		var err error
-		if proof, err = a.security.Logins.ProofOfCertificate(name, chain); err == nil {
+		if proof, err = a.gateway.security.Logins.ProofOfCertificate(name, chain); err == nil {
 			errs = nil
 			break
 		}
@@ -114,7 +114,7 @@ func (a authenticator) VerifyCertificate(chain []*x509.Certificate, from netip.A
 
 // grant completes a login that has either a proof or an error, and records it in the audit trail.
 func (a authenticator) grant(proof authn.Proof, err error, via string, from netip.Addr) (*service.Grant, error) {
-	check := a.security.Logins.Checker(proof)
+	check := a.gateway.security.Logins.Checker(proof)
 	if err == nil {
 		err = check()
 	}
@@ -137,10 +137,10 @@ func (a authenticator) grant(proof authn.Proof, err error, via string, from neti
 // UserOpts uses the listener of the other HTTP users if a ticket is all that it needs. Otherwise it uses the
 // inter-broker listener, whose TLS handshake this node can pass.
 func (a authenticator) UserOpts(principal string, from netip.Addr) []kgo.Opt {
-	l, dialer := a.users, a.security.Keyring.AnonymousDialer
+	l, dialer := a.users, a.gateway.security.Keyring.AnonymousDialer
 	if !l.SecurityProtocol.SASL() || a.IsRequired() {
-		l, dialer = a.brokers, a.security.Keyring.Dialer
+		l, dialer = a.brokers, a.gateway.security.Keyring.Dialer
 	}
 	user := httpUser{Principal: principal, Addr: from, IsTicket: true}
-	return append(a.backend.connectOptions(a.config, l, dialer), kgo.SASL(ticketClient{a.Gateway, user}))
+	return append(a.backend.connectOptions(a.gateway.config, l, dialer), kgo.SASL(ticketClient{a.gateway, user}))
 }

@@ -144,7 +144,7 @@ func (g *Gateway) clusterOptions(backend Backend) (service.Cluster, error) {
 		PasswordVersion: backend.passwordVersion,
 		Admit:           func(from netip.Addr) error { return admit(backend.Config(), users, bound, from) },
 		Authenticator: authenticator{
-			Gateway: g, backend: backend, users: users, brokers: brokers, advertised: advertised,
+			gateway: g, backend: backend, users: users, brokers: brokers, advertised: advertised,
 		},
 		UserOpts: func(ctx context.Context, principal string, from netip.Addr) []kgo.Opt {
 			opts := backend.connectOptions(b, users, g.security.Keyring.AnonymousDialer)

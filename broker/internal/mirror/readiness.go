@@ -80,7 +80,7 @@ func (s *Service) LocalSync(ctx context.Context, args SyncArgs) (none mirrortag.
 
 // readinessCheck finds the reasons not to promote the selected topics after a round.
 type readinessCheck struct {
-	*round
+	round   *round
 	selects func(topic string) bool
 	mirrortag.Readiness
 }
@@ -97,24 +97,24 @@ func (c *readinessCheck) add(e effect, p mirrortag.Problem) {
 }
 
 func (c *readinessCheck) run(ctx context.Context) error {
-	for _, p := range c.problems {
+	for _, p := range c.round.problems {
 		if p.Topic == "" || c.selects(p.Topic) {
 			c.add(p.effect, p.Problem)
 		}
 	}
-	if err := pause.For(ctx, quietPeriod-time.Since(c.endsAt)); err != nil {
+	if err := pause.For(ctx, quietPeriod-time.Since(c.round.endsAt)); err != nil {
 		return err
 	}
 	// Look for commits in progress first. The markers of any earlier commit then show in the offsets and the ends.
 	if err := c.checkCommits(ctx); err != nil {
 		return err
 	}
-	groups, _, err := c.readGroups(ctx)
+	groups, _, err := c.round.readGroups(ctx)
 	if err != nil {
 		return err
 	}
-	ends := c.readEnds(ctx)
-	for topic, state := range c.service.image().TopicsOfMirror(c.name) {
+	ends := c.round.readEnds(ctx)
+	for topic, state := range c.round.service.image().TopicsOfMirror(c.round.name) {
 		c.checkDelayPair(topic.Name)
 		if c.selects(topic.Name) {
 			e, message, hint := c.checkTopic(topic, state.State, ends)
@@ -127,11 +127,11 @@ func (c *readinessCheck) run(ctx context.Context) error {
 // checkDelayPair blocks a promotion that separates a delay topic from its target. The records that became due before
 // the second promotion would be lost or repeated.
 func (c *readinessCheck) checkDelayPair(topic string) {
-	image := c.service.image()
+	image := c.round.service.image()
 	target := strings.TrimSpace(image.TopicConfig(topic)[config.DelayTargetKey])
 	isCopied := func(name string) bool {
 		t := image.MirroredTopic(name)
-		return t.Mirror == c.name && t.State == mirrortag.Mirroring
+		return t.Mirror == c.round.name && t.State == mirrortag.Mirroring
 	}
 	if isCopied(topic) && isCopied(target) && c.selects(topic) != c.selects(target) {
 		c.add(blocks, mirrortag.Problem{
@@ -150,15 +150,15 @@ func (c *readinessCheck) checkTopic(
 		return harmless, "", ""
 	case mirrortag.Frozen:
 		return blocks, "the failback of the topic " + topic.Name + " is unfinished",
-			"run 'moldau mirrors resync " + c.name + "'"
+			"run 'moldau mirrors resync " + c.round.name + "'"
 	}
 	var missing int64
 	var isWritten bool
-	for id, p := range c.status.ofTopic(topic) {
+	for id, p := range c.round.status.ofTopic(topic) {
 		tp := kafka.TopicPartition{Topic: topic.Name, Partition: int32(id)}
-		switch before, after := c.ends[tp], ends[tp]; {
+		switch before, after := c.round.ends[tp], ends[tp]; {
 		case p.Halt != "":
-			return blocks, fmt.Sprintf("%v is halted: %s", tp, p.Error), p.Halt.Hint(c.name, topic.Name)
+			return blocks, fmt.Sprintf("%v is halted: %s", tp, p.Error), p.Halt.Hint(c.round.name, topic.Name)
 		case before == nil || after == nil || p.Lag == mirrortag.UnknownLag:
 			message = fmt.Sprintf("%v is not being copied: %s", tp, cmp.Or(p.Error, "it is starting"))
 		case before.err != nil || after.err != nil:
@@ -173,7 +173,7 @@ func (c *readinessCheck) checkTopic(
 		return delays, message, ""
 	case isWritten:
 		hint = "stop its producers"
-		if image := c.service.image(); image.IsDelayTopic(topic.Name) || isQueue(image.TopicConfig(topic.Name)) {
+		if image := c.round.service.image(); image.IsDelayTopic(topic.Name) || isQueue(image.TopicConfig(topic.Name)) {
 			hint += "; to pause delayed deliveries, set moldau.queue.enable=false on their target in the source, " +
 				"and set it to true here after the promotion"
 		}
@@ -186,13 +186,13 @@ func (c *readinessCheck) checkTopic(
 
 // checkNewPartitions reports the topics and partitions that the source has added since the round.
 func (c *readinessCheck) checkNewPartitions(ctx context.Context) error {
-	now, err := c.source.describe(ctx, nil)
+	now, err := c.round.source.describe(ctx, nil)
 	if err != nil {
 		return err
 	}
 	for name, topic := range now.topics {
-		old := c.topology.topics[name]
-		isRelevant := c.selectsTopic(name) || c.ends[kafka.TopicPartition{Topic: name}] != nil
+		old := c.round.topology.topics[name]
+		isRelevant := c.round.selectsTopic(name) || c.round.ends[kafka.TopicPartition{Topic: name}] != nil
 		isNew := old == nil || old.id != topic.id || len(old.partitions) != len(topic.partitions)
 		if isRelevant && isNew && c.selects(name) {
 			c.add(delays, mirrortag.Problem{Topic: name, Message: "the topic " + name + " has new partitions"})
@@ -204,8 +204,8 @@ func (c *readinessCheck) checkNewPartitions(ctx context.Context) error {
 // checkCommits reports the transactions that the source has committed, but whose markers are not all written.
 func (c *readinessCheck) checkCommits(ctx context.Context) error {
 	req := &kmsg.ListTransactionsRequest{StateFilters: []string{"PrepareCommit", "Ongoing"}, DurationFilterMillis: -1}
-	status := c.service.gather(ctx, c.status.image, StatusArgs{Mirror: c.name, Transactions: true})
-	for tp := range c.ends {
+	status := c.round.service.gather(ctx, c.round.status.image, StatusArgs{Mirror: c.round.name, Transactions: true})
+	for tp := range c.round.ends {
 		if !c.selects(tp.Topic) {
 			continue
 		}
@@ -225,13 +225,13 @@ func (c *readinessCheck) checkCommits(ctx context.Context) error {
 	if len(req.ProducerIDFilters) == 0 {
 		return nil
 	}
-	versions, err := kmsg.NewPtrApiVersionsRequest().RequestWith(ctx, c.source.client)
+	versions, err := kmsg.NewPtrApiVersionsRequest().RequestWith(ctx, c.round.source.client)
 	if err != nil || !slices.ContainsFunc(versions.ApiKeys, func(api kmsg.ApiVersionsResponseApiKey) bool {
 		return api.ApiKey == req.Key() // Kafka lists transactions since 3.0.
 	}) {
 		return err
 	}
-	resp, err := req.RequestWith(ctx, c.source.client)
+	resp, err := req.RequestWith(ctx, c.round.source.client)
 	if err == nil {
 		err = kerr.ErrorForCode(resp.ErrorCode)
 	}
@@ -256,7 +256,7 @@ func (c *readinessCheck) checkPrepared(ctx context.Context, ids []string) error 
 	if len(ids) == 0 {
 		return nil
 	}
-	resp, err := (&kmsg.DescribeTransactionsRequest{TransactionalIDs: ids}).RequestWith(ctx, c.source.client)
+	resp, err := (&kmsg.DescribeTransactionsRequest{TransactionalIDs: ids}).RequestWith(ctx, c.round.source.client)
 	if err != nil {
 		return fmt.Errorf("cannot describe the source's transactions: %w", err)
 	}
@@ -276,13 +276,13 @@ func (c *readinessCheck) checkPrepared(ctx context.Context, ids []string) error 
 // checkGroups reports the groups that have members for the selected topics, or that have committed since the round.
 func (c *readinessCheck) checkGroups(ctx context.Context, groups []sourceGroup) error {
 	isRelevant := func(topic string) bool {
-		return c.selects(topic) && c.ends[kafka.TopicPartition{Topic: topic}] != nil
+		return c.selects(topic) && c.round.ends[kafka.TopicPartition{Topic: topic}] != nil
 	}
 	relevantOffsets := func(g sourceGroup) []kadm.Offset {
 		return slices.DeleteFunc(slices.Clone(g.offsets), func(o kadm.Offset) bool { return !isRelevant(o.Topic) })
 	}
 	before := map[string][]kadm.Offset{}
-	for _, g := range c.groups {
+	for _, g := range c.round.groups {
 		before[g.Group.Group] = relevantOffsets(g)
 	}
 	var active []*client.Group
@@ -299,7 +299,7 @@ func (c *readinessCheck) checkGroups(ctx context.Context, groups []sourceGroup) 
 			})
 		}
 	}
-	if err := client.DescribeGroups(ctx, c.source.client, active...); err != nil {
+	if err := client.DescribeGroups(ctx, c.round.source.client, active...); err != nil {
 		return fmt.Errorf("cannot describe the source's groups: %w", err)
 	}
 	for _, g := range active {

@@ -39,7 +39,9 @@ type sender struct {
 	part    int
 	// pieces produces the rest of a large response, which is encoded incrementally while it is sent. It is nil if no
 	// such response is being sent.
-	pieces *protocol.Pieces
+	pieces interface {
+		Append(b []byte) (_ []byte, more bool)
+	}
 	// sent counts the bytes of the current call of send.
 	sent int64
 }
@@ -136,14 +138,15 @@ func (s *sender) fill(c *Conn) error {
 
 // stageHeader copies the header of a response into the write buffer. If the response has a small Message as its body,
 // it encodes the whole response there.
-func (s *sender) stageHeader(r *Request) (err error) {
+func (s *sender) stageHeader(r *Request) error {
 	s.part = 0
 	var size int64
 	if m := r.response.Message; m != nil {
-		if s.pieces, err = protocol.NewPieces(m); err != nil {
+		pieces, err := protocol.NewPieces(m)
+		if err != nil {
 			return &encodeError{err}
 		}
-		if s.pieces == nil {
+		if pieces == nil {
 			stage := protocol.AppendResponse(s.stage, r.Header.CorrelationID, m)
 			if stage == nil {
 				return &encodeError{protocol.ErrStringTooLong}
@@ -152,7 +155,7 @@ func (s *sender) stageHeader(r *Request) (err error) {
 			s.stage = stage
 			return nil
 		}
-		size = int64(s.pieces.Size())
+		s.pieces, size = pieces, int64(pieces.Size())
 	}
 	for i := range r.response.Parts {
 		size += r.response.Parts[i].size()

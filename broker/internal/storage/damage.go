@@ -73,7 +73,7 @@ func (k *knownState) classifyTail(end, due kafka.Offset, trailing segment.Traili
 // reach the base offset of the next segment. Those of the last segment must reach the recovery point. The error is
 // non-nil only for damage.
 func (l *loader) checkSegmentEnd(i int, trailing segment.TrailingBytes) (found tailState, damage error) {
-	list := l.segmentList()
+	list := l.log.segmentList()
 	s := list[i]
 	end := s.NextOffset()
 	due := max(end, l.known.requiredEnd())
@@ -124,7 +124,7 @@ func (l *loader) checkMissingSegments() error {
 		if end <= max(base, l.known.logStart) {
 			continue // The missing segment is harmless, because its records were either deleted or never synced.
 		}
-		name := l.path.Join(segment.FileName(base, segment.LogSuffix))
+		name := l.log.path.Join(segment.FileName(base, segment.LogSuffix))
 		return &segment.CorruptError{
 			File: name,
 			Err:  errors.New("the file is missing or empty, but its indexes show that it had records"),
@@ -140,7 +140,7 @@ func newDamagedLog(d *logDir, tp kafka.TopicPartition, path string, c *config.To
 	l.damage = damage
 	l.closed.Store(true)
 	l.epochs = leaderepoch.New(d.disk, filepath.Join(path, leaderepoch.File))
-	ld := &loader{Log: l, env: d.env, known: k}
+	ld := &loader{log: l, env: d.env, known: k}
 	if err := ld.loadTopicID(); err != nil {
 		d.env.logger.Warn("Cannot read the topic ID of a damaged log", "partition", l.name, "error", err)
 	}

@@ -20,7 +20,7 @@ import (
 
 // loader opens and recovers the log in one partition directory.
 type loader struct {
-	*Log
+	log     *Log
 	env     *env
 	listing dirListing
 	known   knownState
@@ -35,7 +35,7 @@ type loader struct {
 func loadLog(d *logDir, tp kafka.TopicPartition, path string, c *config.Topic, k knownState) (*Log, error) {
 	l := newLog(d, tp, path, c)
 	ld := &loader{
-		Log:    l,
+		log:    l,
 		env:    d.env,
 		known:  k,
 		logger: d.env.logger.With("partition", l.name),
@@ -91,11 +91,11 @@ func (l *Log) initSegments(first *segment.Segment, topicID kafka.UUID) {
 
 func (l *loader) load() error {
 	var err error
-	if l.listing, err = scanPartitionDir(l.dir, l.Dir()); err != nil {
+	if l.listing, err = scanPartitionDir(l.log.dir, l.log.Dir()); err != nil {
 		return err
 	}
-	l.lossless.Store(l.listing.lossless)
-	if l.known.cleaned > 0 || l.Config().Cleanup.Compact {
+	l.log.lossless.Store(l.listing.lossless)
+	if l.known.cleaned > 0 || l.log.Config().Cleanup.Compact {
 		// On an Apache Kafka follower, compaction on the leader may have left gaps between any segments.
 		l.known.cleaned = max(l.known.cleaned, l.known.recoveryPoint)
 	}
@@ -127,15 +127,16 @@ func (l *loader) load() error {
 	if end < l.known.logStart {
 		l.logger.Warn("The log lost writes that were already deleted. It restarts empty at its log start offset.",
 			"logEndOffset", int64(end), "logStartOffset", int64(l.known.logStart))
-		if err := l.restartLocked(l.known.logStart); err != nil {
+		if err := l.log.restartLocked(l.known.logStart); err != nil {
 			return err
 		}
-		return l.env.fs.SyncDir(l.Dir())
+		return l.env.fs.SyncDir(l.log.Dir())
 	}
 	l.setOffsets(end)
-	l.epochs.TruncateFromEnd(end)
-	l.epochs.TruncateFromStart(l.LogStartOffset())
-	if err := errors.Join(l.checkEpochs(), l.restoreUnstableLocked(), l.activeSegment().CloseFiles()); err != nil {
+	l.log.epochs.TruncateFromEnd(end)
+	l.log.epochs.TruncateFromStart(l.log.LogStartOffset())
+	err = errors.Join(l.checkEpochs(), l.log.restoreUnstableLocked(), l.log.activeSegment().CloseFiles())
+	if err != nil {
 		return err
 	}
 	if took := time.Since(started); took > slowLoadThreshold {
@@ -150,7 +151,7 @@ func (l *loader) loadTopicID() error {
 	if !l.listing.partitionMetadata {
 		return nil
 	}
-	m, err := checkpoint.ReadPartitionMetadata(l.env.fs, l.Dir())
+	m, err := checkpoint.ReadPartitionMetadata(l.env.fs, l.log.Dir())
 	if corrupt := (*checkpoint.CorruptError)(nil); errors.As(err, &corrupt) {
 		l.logger.Warn("The partition.metadata file is corrupt and will be rewritten", "error", err)
 		return nil
@@ -159,7 +160,7 @@ func (l *loader) loadTopicID() error {
 		return err
 	}
 	if !m.TopicID.IsZero() {
-		l.topicID.Store(&m.TopicID)
+		l.log.topicID.Store(&m.TopicID)
 	}
 	return nil
 }
@@ -167,16 +168,16 @@ func (l *loader) loadTopicID() error {
 // loadEpochs reads the leader epoch checkpoint, which checkEpochs later compares with the records. The first epoch
 // entry is also the fallback for an unknown log start offset.
 func (l *loader) loadEpochs() error {
-	path := filepath.Join(l.Dir(), leaderepoch.File)
-	epochs, err := leaderepoch.Open(l.dir.disk, path)
+	path := filepath.Join(l.log.Dir(), leaderepoch.File)
+	epochs, err := leaderepoch.Open(l.log.dir.disk, path)
 	if corrupt := (*checkpoint.CorruptError)(nil); errors.As(err, &corrupt) {
 		l.logger.Warn("Rebuilding a corrupt leader epoch checkpoint from the records", "error", err)
-		epochs, err = leaderepoch.New(l.dir.disk, path), nil
+		epochs, err = leaderepoch.New(l.log.dir.disk, path), nil
 	}
 	if err != nil {
 		return err
 	}
-	l.epochs, l.startOfEpochs = epochs, kafka.UnknownOffset
+	l.log.epochs, l.startOfEpochs = epochs, kafka.UnknownOffset
 	if _, ok := epochs.Latest(); ok {
 		l.startOfEpochs = l.firstEpochStart()
 	}
@@ -189,7 +190,7 @@ func (l *loader) loadEpochs() error {
 // firstEpochStart returns the start offset of the first leader epoch entry, which was the log start offset when the
 // epoch checkpoint was last written.
 func (l *loader) firstEpochStart() kafka.Offset {
-	if entries := l.epochs.Entries(); len(entries) > 0 {
+	if entries := l.log.epochs.Entries(); len(entries) > 0 {
 		return entries[0].StartOffset
 	}
 	return 0
@@ -199,12 +200,12 @@ func (l *loader) firstEpochStart() kafka.Offset {
 // mismatch it rebuilds the cache from all records. The check is needed because the checkpoint file has no checksum and
 // a power failure may leave it empty.
 func (l *loader) checkEpochs() error {
-	start, end := l.LocalLogStartOffset(), l.LogEndOffset()
+	start, end := l.log.LocalLogStartOffset(), l.log.LogEndOffset()
 	if start == end {
 		return nil
 	}
 	samples := []kafka.Offset{end - 1}
-	for i, e := range l.epochs.Entries() {
+	for i, e := range l.log.epochs.Entries() {
 		if i > 0 || e.StartOffset > start {
 			samples = append(samples, e.StartOffset-1, e.StartOffset)
 		}
@@ -226,9 +227,9 @@ func (l *loader) checkEpochs() error {
 // epochMatches reports whether the leader epoch cache agrees with the batch that contains offset.
 func (l *loader) epochMatches(offset kafka.Offset) (matches bool, err error) {
 	matches = true
-	list := l.segmentList()
+	list := l.log.segmentList()
 	err = list[floorSegmentIndex(list, offset)].ForEachBatch(offset, func(b record.Batch) (bool, error) {
-		epoch, ok := l.epochs.EpochForOffset(max(b.BaseOffset(), l.LogStartOffset()))
+		epoch, ok := l.log.epochs.EpochForOffset(max(b.BaseOffset(), l.log.LogStartOffset()))
 		matches = b.LeaderEpoch() < 0 || ok && epoch == b.LeaderEpoch()
 		return false, nil
 	})
@@ -240,21 +241,21 @@ func (l *loader) epochMatches(offset kafka.Offset) (matches bool, err error) {
 }
 
 func (l *loader) replayEpochs() error {
-	if l.HasOffloaded() {
-		l.epochs.TruncateFromEnd(l.LocalLogStartOffset())
+	if l.log.HasOffloaded() {
+		l.log.epochs.TruncateFromEnd(l.log.LocalLogStartOffset())
 	} else {
-		l.epochs.Clear()
+		l.log.epochs.Clear()
 	}
-	for _, s := range l.segmentList() {
+	for _, s := range l.log.segmentList() {
 		err := s.ForEachBatch(s.BaseOffset(), func(b record.Batch) (bool, error) {
-			l.recordEpoch(b)
+			l.log.recordEpoch(b)
 			return true, nil
 		})
 		if err != nil {
 			return err
 		}
 	}
-	l.epochs.TruncateFromStart(l.LogStartOffset())
+	l.log.epochs.TruncateFromStart(l.log.LogStartOffset())
 	return nil
 }
 
@@ -285,7 +286,7 @@ func (l *loader) openSegments() error {
 		if i+1 < len(files) {
 			next = files[i+1].base
 		}
-		list[i] = segment.Open(l.path, f.base, f.size, next, nowMs)
+		list[i] = segment.Open(l.log.path, f.base, f.size, next, nowMs)
 		if !f.txnIndex {
 			list[i].MarkNoTxnIndex()
 		}
@@ -295,15 +296,15 @@ func (l *loader) openSegments() error {
 	}
 	if len(list) == 0 && l.known.requiredEnd() > 0 {
 		return &segment.CorruptError{
-			File: l.Dir(),
+			File: l.log.Dir(),
 			Err: fmt.Errorf("no .log file has records, but the log had records up to offset %d",
 				l.known.requiredEnd()),
 		}
 	}
 	if len(list) == 0 {
-		s, err := segment.Create(l.path, l.known.logStart, l.limits, nowMs)
-		if l.dir.recordIfTransient(err) {
-			s, err = segment.New(l.path, l.known.logStart, nowMs), nil
+		s, err := segment.Create(l.log.path, l.known.logStart, l.limits, nowMs)
+		if l.log.dir.recordIfTransient(err) {
+			s, err = segment.New(l.log.path, l.known.logStart, nowMs), nil
 		}
 		if err != nil {
 			return err
@@ -316,14 +317,14 @@ func (l *loader) openSegments() error {
 			timeIndex: true,
 		})
 	}
-	l.segments.Store(&list)
+	l.log.segments.Store(&list)
 	return l.rebuildSealedIndexes()
 }
 
 // rebuildSealedIndexes rebuilds the missing index files of sealed segments. It skips the segments that crash recovery
 // reads anyway.
 func (l *loader) rebuildSealedIndexes() error {
-	list := l.segmentList()
+	list := l.log.segmentList()
 	end := len(list) - 1
 	if !l.known.cleanShutdown {
 		end = l.firstToRecover()
@@ -342,7 +343,7 @@ func (l *loader) rebuildSealedIndexes() error {
 			return err
 		}
 		list[i].SetNextOffset(next)
-		if err := errors.Join(l.dir.ignoreTransient(list[i].Seal()), list[i].SyncIndexes()); err != nil {
+		if err := errors.Join(l.log.dir.ignoreTransient(list[i].Seal()), list[i].SyncIndexes()); err != nil {
 			return err
 		}
 	}
@@ -352,12 +353,12 @@ func (l *loader) rebuildSealedIndexes() error {
 // findEnd prepares the last segment for appends and returns the log end offset. After an unclean shutdown it recovers
 // the records above the recovery point.
 func (l *loader) findEnd() (kafka.Offset, error) {
-	active := l.activeSegment()
-	last := len(l.segmentList()) - 1
+	active := l.log.activeSegment()
+	last := len(l.log.segmentList()) - 1
 	if !l.known.cleanShutdown {
 		end, err := l.recover(l.firstToRecover(), l.known.recoveryPoint)
 		if err == nil {
-			err = l.activeSegment().TrimIndexes()
+			err = l.log.activeSegment().TrimIndexes()
 		}
 		return end, err
 	}
@@ -389,7 +390,7 @@ func (l *loader) findEnd() (kafka.Offset, error) {
 // recovery point is checked too, because its indexes may have been written after the last sync. Segments below the log
 // start offset are skipped, because some may already be deleted.
 func (l *loader) firstToRecover() int {
-	return floorSegmentIndex(l.segmentList(), max(l.known.recoveryPoint-1, l.known.logStart))
+	return floorSegmentIndex(l.log.segmentList(), max(l.known.recoveryPoint-1, l.known.logStart))
 }
 
 // loadProducers loads the producer state of a cleanly closed log from its snapshot. If there is no snapshot, the log
@@ -397,35 +398,36 @@ func (l *loader) firstToRecover() int {
 func (l *loader) loadProducers(end kafka.Offset) error {
 	start := l.startOffset()
 	if len(l.listing.snapshots) == 0 || end < start {
-		l.producers.SetMapEndOffset(end)
+		l.log.producers.SetMapEndOffset(end)
 		return nil
 	}
-	from, err := l.producers.LoadListed(l.env.fs, l.Dir(), l.listing.snapshots, start, end, l.env.nowMs())
+	from, err := l.log.producers.LoadListed(l.env.fs, l.log.Dir(), l.listing.snapshots, start, end, l.env.nowMs())
 	if err != nil {
 		return err
 	}
-	return l.replayInto(l.producers, from, end)
+	return l.log.replayInto(l.log.producers, from, end)
 }
 
 // recover verifies every batch at or above from, starting with the segment at index first, and truncates the log at the
 // first torn write. It also rebuilds the producer state, the leader epochs and the aborted transactions. It returns the
 // log end offset.
 func (l *loader) recover(first int, from kafka.Offset) (kafka.Offset, error) {
-	list := l.segmentList()
+	list := l.log.segmentList()
 	base := list[first].BaseOffset()
 	start := l.startOffset()
 	from = max(from, base)
-	l.producers.SetMapEndOffset(kafka.UnknownOffset)
+	l.log.producers.SetMapEndOffset(kafka.UnknownOffset)
 	replayed := min(start, from)
 	if len(l.listing.snapshots) > 0 {
 		var err error
-		replayed, err = l.producers.LoadListed(l.env.fs, l.Dir(), l.listing.snapshots, replayed, from, l.env.nowMs())
+		replayed, err = l.log.producers.LoadListed(l.env.fs, l.log.Dir(), l.listing.snapshots, replayed, from,
+			l.env.nowMs())
 		if err != nil {
 			return 0, err
 		}
 	}
 	if replayed < base {
-		if err := l.replayInto(l.producers, replayed, base); err != nil {
+		if err := l.log.replayInto(l.log.producers, replayed, base); err != nil {
 			return 0, err
 		}
 		replayed = base
@@ -435,13 +437,13 @@ func (l *loader) recover(first int, from kafka.Offset) (kafka.Offset, error) {
 	from = min(from, replayed)
 	// Drop the leader epochs that recovery will rebuild from the batches, because the epoch checkpoint may contain
 	// epochs of truncated records.
-	l.epochs.TruncateFromEnd(from)
+	l.log.epochs.TruncateFromEnd(from)
 	for i := first; i < len(list); i++ {
 		s := list[i]
 		if i > first {
 			from = s.BaseOffset()
-			_, err := l.producers.TakeSnapshot(l.env.fs, l.Dir(), from)
-			if err != nil && !l.dir.recordIfTransient(err) {
+			_, err := l.log.producers.TakeSnapshot(l.env.fs, l.log.Dir(), from)
+			if err != nil && !l.log.dir.recordIfTransient(err) {
 				return 0, err
 			}
 		}
@@ -460,24 +462,24 @@ func (l *loader) recover(first int, from kafka.Offset) (kafka.Offset, error) {
 			return l.truncateAfterSegment(i, trailing)
 		}
 		s.SetNextOffset(list[i+1].BaseOffset())
-		if err := errors.Join(l.dir.ignoreTransient(s.Seal()), s.CloseFiles()); err != nil {
+		if err := errors.Join(l.log.dir.ignoreTransient(s.Seal()), s.CloseFiles()); err != nil {
 			return 0, err
 		}
 	}
-	return l.activeSegment().NextOffset(), nil
+	return l.log.activeSegment().NextOffset(), nil
 }
 
 // removeFailedRolls removes the empty segments whose base offsets lie within the offset range of segment i, and returns
 // the remaining segments. A failed segment roll leaves such a file behind, so it is not a sign of data loss.
 func (l *loader) removeFailedRolls(i int) ([]*segment.Segment, error) {
-	list := l.segmentList()
+	list := l.log.segmentList()
 	for i+1 < len(list) && list[i+1].Size() == 0 && list[i+1].BaseOffset() < list[i].NextOffset() {
 		if err := list[i+1].Remove(); err != nil {
 			return nil, err
 		}
 		list = slices.Delete(list, i+1, i+2)
 	}
-	l.segments.Store(&list)
+	l.log.segments.Store(&list)
 	return list, nil
 }
 
@@ -494,11 +496,11 @@ func (l *loader) recoverSegment(s *segment.Segment, from kafka.Offset) (segment.
 			return nil
 		}
 		done = b.NextOffset()
-		l.recordEpoch(b)
+		l.log.recordEpoch(b)
 		if !b.HasProducerID() {
 			return nil
 		}
-		completed, err := l.producers.Replay(b)
+		completed, err := l.log.producers.Replay(b)
 		if err != nil {
 			return &segment.CorruptError{
 				File: s.Path(),
@@ -508,14 +510,14 @@ func (l *loader) recoverSegment(s *segment.Segment, from kafka.Offset) (segment.
 		if completed == nil || !completed.Aborted {
 			return nil
 		}
-		return l.appendAborted(s, completed.AbortedTxn())
+		return l.log.appendAborted(s, completed.AbortedTxn())
 	})
 }
 
 // truncateAfterSegment makes segment i the last segment. It truncates the segment's trailing bytes and removes all
 // later segments, because they follow lost records.
 func (l *loader) truncateAfterSegment(i int, trailing segment.TrailingBytes) (kafka.Offset, error) {
-	list := l.segmentList()
+	list := l.log.segmentList()
 	if trailing.Bytes > 0 {
 		l.logger.Warn("Truncating the log because writes above the recovery point were lost",
 			"segment", list[i].Path(), "position", list[i].Size(), "bytes", trailing.Bytes, "reason", trailing.Err)
@@ -531,22 +533,22 @@ func (l *loader) truncateAfterSegment(i int, trailing segment.TrailingBytes) (ka
 	}
 	if i+1 < len(list) {
 		// Sync the removal, so that a second power failure cannot restore segments that overlap new records.
-		if err := l.env.fs.SyncDir(l.Dir()); err != nil {
+		if err := l.env.fs.SyncDir(l.log.Dir()); err != nil {
 			return 0, err
 		}
 	}
 	kept := list[: i+1 : i+1]
-	l.segments.Store(&kept)
+	l.log.segments.Store(&kept)
 	end := kept[i].NextOffset()
-	l.producers.SetMapEndOffset(end)
+	l.log.producers.SetMapEndOffset(end)
 	return end, nil
 }
 
 // startOffset returns the log start offset. It is below the first segment if the log may have offloaded records.
 func (l *loader) startOffset() kafka.Offset {
-	first := l.segmentList()[0].BaseOffset()
+	first := l.log.segmentList()[0].BaseOffset()
 	switch {
-	case l.Config().Tier.Enabled:
+	case l.log.Config().Tier.Enabled:
 		first = 0
 	case l.env.hasTier && l.startOfEpochs != kafka.UnknownOffset:
 		// The topic may have been tiered before. Kafka does not checkpoint the log start offset of other topics if it
@@ -559,11 +561,11 @@ func (l *loader) startOffset() kafka.Offset {
 // setOffsets sets the log start offset, log end offset, high watermark and recovery point of a loaded log.
 func (l *loader) setOffsets(end kafka.Offset) {
 	start := l.startOffset()
-	l.logStart.Store(int64(start))
-	l.logEnd.Store(int64(end))
-	l.highWatermark.Store(int64(min(max(l.known.highWatermark, l.LocalLogStartOffset()), end)))
-	l.checkpointed, l.checkpointedStart = l.known.recoveryPoint, l.known.logStart
-	l.recovery.Store(int64(min(l.known.recoveryPoint, end)))
+	l.log.logStart.Store(int64(start))
+	l.log.logEnd.Store(int64(end))
+	l.log.highWatermark.Store(int64(min(max(l.known.highWatermark, l.log.LocalLogStartOffset()), end)))
+	l.log.checkpointed, l.log.checkpointedStart = l.known.recoveryPoint, l.known.logStart
+	l.log.recovery.Store(int64(min(l.known.recoveryPoint, end)))
 }
 
 // isNotExist reports whether err indicates that a file does not exist.

@@ -180,7 +180,7 @@ func listPartitionDir(e *env, path string) (f dirListing, unfinished bool, err e
 // removeOrphans completes the deletions that a shutdown or crash interrupted.
 func (l *loader) removeOrphans() error {
 	for _, name := range l.listing.orphans {
-		if err := l.env.fs.Remove(l.path.Join(name)); err != nil && !isNotExist(err) {
+		if err := l.env.fs.Remove(l.log.path.Join(name)); err != nil && !isNotExist(err) {
 			return err
 		}
 	}

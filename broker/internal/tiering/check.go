@@ -157,7 +157,7 @@ func (m *Manager) StartCheck(args storetag.CheckArgs) storetag.CheckStatus {
 	if last := m.checks.last; last != nil && last.Finished.IsZero() {
 		return *last
 	}
-	c := &check{Manager: m, status: &storetag.CheckStatus{CheckArgs: args, Started: time.Now(), OrphanKeys: []string{}}}
+	c := &check{m: m, status: &storetag.CheckStatus{CheckArgs: args, Started: time.Now(), OrphanKeys: []string{}}}
 	m.checks.last = c.status
 	if m.ctx.Err() == nil {
 		m.tasks.Go(func() { c.finish(c.run(m.ctx)) })
@@ -167,7 +167,7 @@ func (m *Manager) StartCheck(args storetag.CheckArgs) storetag.CheckStatus {
 
 // check is one comparison of the store with the metadata.
 type check struct {
-	*Manager
+	m *Manager
 	// status is guarded by Manager.mu, except for its arguments.
 	status *storetag.CheckStatus
 	// known holds the IDs of all segments that may have objects, and listed the hashes of the keys that exist.
@@ -183,18 +183,18 @@ type needed struct {
 }
 
 func (c *check) update(change func(*storetag.CheckStatus)) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	c.m.mu.Lock()
+	defer c.m.mu.Unlock()
 	change(c.status)
 }
 
 func (c *check) finish(err error) {
-	damaged, _ := c.checkResults()
+	damaged, _ := c.m.checkResults()
 	c.update(func(s *storetag.CheckStatus) {
 		s.Finished, s.Verdict = time.Now(), verdict.Prove(s.Started)
 		if err != nil {
 			s.Error, s.Verdict = err.Error(), verdict.Unknownf("%v", err)
-			c.checks.due = s.Finished.Add(checkRetryDelay)
+			c.m.checks.due = s.Finished.Add(checkRetryDelay)
 		}
 		if len(damaged) > 0 {
 			s.Verdict = verdict.Disprove(s.Finished, "the store has %s",
@@ -202,15 +202,15 @@ func (c *check) finish(err error) {
 		} else if errors.Is(err, restorepoint.ErrDamaged) || errors.Is(err, errOwnerDamaged) {
 			s.Verdict = verdict.Disprove(s.Finished, "%v", err)
 		}
-		if err != nil && c.ctx.Err() == nil {
-			c.opts.Logger.Warn("The check of the object store has failed", "error", err,
+		if err != nil && c.m.ctx.Err() == nil {
+			c.m.opts.Logger.Warn("The check of the object store has failed", "error", err,
 				"hint", "remove the cause, and run 'moldau store check'")
 		}
 		if s.DeletedOrphans > 0 {
-			c.opts.Logger.Info("Deleted orphans from the object store on request", "objects", s.DeletedOrphans)
+			c.m.opts.Logger.Info("Deleted orphans from the object store on request", "objects", s.DeletedOrphans)
 		}
 		if s.Orphans > s.DeletedOrphans {
-			c.opts.Logger.Warn("The object store has objects that no segment refers to", "objects", s.Orphans,
+			c.m.opts.Logger.Warn("The object store has objects that no segment refers to", "objects", s.Orphans,
 				"bytes", s.OrphanBytes,
 				"hint", "'moldau store check' lists them, and 'moldau store check --delete-orphans' deletes them")
 		}
@@ -220,13 +220,13 @@ func (c *check) finish(err error) {
 // run reads the metadata both before and after the listing. A segment must have its objects if it was finished before,
 // and an object is an orphan only if neither version has its segment.
 func (c *check) run(ctx context.Context) error {
-	if err := c.ConfirmOwner(ctx); err != nil && c.owner.Load().failure != nil {
+	if err := c.m.ConfirmOwner(ctx); err != nil && c.m.owner.Load().failure != nil {
 		return err // All segments would seem to be missing from the wrong store.
 	}
-	if err := c.checkFormerOwners(ctx); err != nil {
+	if err := c.m.checkFormerOwners(ctx); err != nil {
 		return err
 	}
-	prefix := c.settings().ManagerConfig["key.prefix"]
+	prefix := c.m.settings().ManagerConfig["key.prefix"]
 	if c.status.DeleteOrphans && prefix != "" && !strings.HasSuffix(prefix, "/") {
 		return fmt.Errorf("cannot delete orphans, because the key prefix %q does not end with a slash, so the objects "+
 			"of another cluster may match it: list the orphans without --delete-orphans, and review them", prefix)
@@ -240,7 +240,7 @@ func (c *check) run(ctx context.Context) error {
 	var unknown []objstore.Object
 	// neighbors holds what the key prefixes of other clusters add to this one, such as "2" for "kafka2" and "kafka".
 	var neighbors []string
-	for object, err := range c.opts.Store.List(ctx, "") {
+	for object, err := range c.m.opts.Store.List(ctx, "") {
 		if err != nil {
 			return err
 		}
@@ -249,7 +249,7 @@ func (c *check) run(ctx context.Context) error {
 		}
 		c.update(func(s *storetag.CheckStatus) { s.Objects++ })
 		c.listed[xxh3.HashString(object.Key)] = true
-		if id, ok := c.opts.Layout.SegmentID(object.Key); ok && !c.known[id] {
+		if id, ok := c.m.opts.Layout.SegmentID(object.Key); ok && !c.known[id] {
 			unknown = append(unknown, object)
 		} else if added, ok := strings.CutSuffix(object.Key, ownerKey(1)); ok && added != "" {
 			neighbors = append(neighbors, added)
@@ -290,7 +290,7 @@ type ObjectCheck struct {
 func (c *check) checkDiskless(ctx context.Context) error {
 	var found []storetag.Damage
 	args := ObjectCheck{Verify: c.status.Verify, Suspects: map[string]bool{}, Report: func(d storetag.Damage) error {
-		if err := c.ConfirmStore(ctx); err != nil {
+		if err := c.m.ConfirmStore(ctx); err != nil {
 			return err
 		}
 		found = append(found, d)
@@ -299,13 +299,13 @@ func (c *check) checkDiskless(ctx context.Context) error {
 		}
 		return nil
 	}}
-	earlier := c.checks.damagedObjects // Only the running check changes it.
+	earlier := c.m.checks.damagedObjects // Only the running check changes it.
 	for _, d := range earlier {
 		args.Suspects[d.Key] = true
 	}
-	checked, err := c.opts.CheckObjects(ctx, args)
+	checked, err := c.m.opts.CheckObjects(ctx, args)
 	if len(found) > 0 {
-		c.opts.Logger.Error("Objects of diskless topics are missing or damaged", "batches", len(found),
+		c.m.opts.Logger.Error("Objects of diskless topics are missing or damaged", "batches", len(found),
 			"first", found[0].Key, "hint", "'moldau store status' lists their offsets")
 	}
 	for _, d := range earlier {
@@ -314,13 +314,13 @@ func (c *check) checkDiskless(ctx context.Context) error {
 			found = append(found, d)
 		}
 	}
-	c.update(func(s *storetag.CheckStatus) { s.DisklessObjects, c.checks.damagedObjects = checked, found })
+	c.update(func(s *storetag.CheckStatus) { s.DisklessObjects, c.m.checks.damagedObjects = checked, found })
 	return err
 }
 
 // readMetadata adds all segments to c.known, and returns those that must be intact.
 func (c *check) readMetadata(ctx context.Context) (all []needed, _ error) {
-	if err := c.meta.SyncAll(ctx); err != nil {
+	if err := c.m.meta.SyncAll(ctx); err != nil {
 		return nil, err
 	}
 	isNeeded := map[kafka.UUID]bool{}
@@ -330,43 +330,43 @@ func (c *check) readMetadata(ctx context.Context) (all []needed, _ error) {
 			all, isNeeded[s.ID] = append(all, s), true
 		}
 	}
-	c.meta.Read(func(x *remotemeta.Index) {
+	c.m.meta.Read(func(x *remotemeta.Index) {
 		for id, segments := range x.All() {
 			for _, s := range segments {
 				add(needed{id: id, Segment: s})
 			}
 		}
 	})
-	if c.opts.Referenced == nil {
+	if c.m.opts.Referenced == nil {
 		return all, nil
 	}
-	err := c.opts.Referenced(ctx, func(id remotemeta.Partition, s *remotemeta.Segment) { add(needed{id, s, true}) })
+	err := c.m.opts.Referenced(ctx, func(id remotemeta.Partition, s *remotemeta.Segment) { add(needed{id, s, true}) })
 	return all, err
 }
 
 func (c *check) checkSegment(ctx context.Context, s needed) error {
 	var err error
-	for _, key := range c.opts.Layout.Keys(s.id, s.Segment) {
+	for _, key := range c.m.opts.Layout.Keys(s.id, s.Segment) {
 		if err == nil && !key.Optional && !c.listed[xxh3.HashString(key.Name)] {
 			err = c.checkExists(ctx, key.Name)
 		}
 	}
 	if err == nil && c.status.Verify {
 		var remote *remoteread.Segment
-		if remote, err = c.cache.Open(ctx, s.id, s.Segment); err == nil {
+		if remote, err = c.m.cache.Open(ctx, s.id, s.Segment); err == nil {
 			err = remote.Verify(ctx)
 		}
 	}
 	switch {
 	case err == nil && c.status.Verify:
-		c.update(func(*storetag.CheckStatus) { delete(c.checks.damaged, s.ID) })
+		c.update(func(*storetag.CheckStatus) { delete(c.m.checks.damaged, s.ID) })
 	case !remoteread.IsDamage(err) && err != nil:
 		return err
-	case err != nil && (s.inRestorePoint || c.isLive(s.id, s.ID)):
-		if err := c.confirmDamage(ctx, err); err != nil {
+	case err != nil && (s.inRestorePoint || c.m.isLive(s.id, s.ID)):
+		if err := c.m.confirmDamage(ctx, err); err != nil {
 			return err
 		}
-		c.recordDamage(s.id, s.Segment, err, s.inRestorePoint)
+		c.m.recordDamage(s.id, s.Segment, err, s.inRestorePoint)
 	}
 	c.update(func(s *storetag.CheckStatus) { s.Checked++ })
 	return nil
@@ -374,7 +374,7 @@ func (c *check) checkSegment(ctx context.Context, s needed) error {
 
 // checkExists reads an object directly, because a listing may be out of date.
 func (c *check) checkExists(ctx context.Context, key string) error {
-	r, err := c.opts.Store.Open(ctx, key, 0, 1)
+	r, err := c.m.opts.Store.Open(ctx, key, 0, 1)
 	if err != nil {
 		return err
 	}
@@ -382,7 +382,7 @@ func (c *check) checkExists(ctx context.Context, key string) error {
 }
 
 func (c *check) checkOrphan(ctx context.Context, object objstore.Object) error {
-	if id, _ := c.opts.Layout.SegmentID(object.Key); c.known[id] {
+	if id, _ := c.m.opts.Layout.SegmentID(object.Key); c.known[id] {
 		return nil
 	}
 	if err := c.checkExists(ctx, object.Key); errors.Is(err, fs.ErrNotExist) {
@@ -396,13 +396,13 @@ func (c *check) checkOrphan(ctx context.Context, object objstore.Object) error {
 			s.OrphanKeys = append(s.OrphanKeys, object.Key)
 		}
 	})
-	if !c.status.DeleteOrphans || !isOldOrphan(object.Modified, c.restoredAt()) {
+	if !c.status.DeleteOrphans || !isOldOrphan(object.Modified, c.m.restoredAt()) {
 		return nil
 	}
-	if err := c.ConfirmOwner(ctx); err != nil {
+	if err := c.m.ConfirmOwner(ctx); err != nil {
 		return fmt.Errorf("cannot delete orphans: %w", err)
 	}
-	if err := c.opts.Store.Delete(ctx, object.Key); err != nil {
+	if err := c.m.opts.Store.Delete(ctx, object.Key); err != nil {
 		return err
 	}
 	c.update(func(s *storetag.CheckStatus) { s.DeletedOrphans++ })

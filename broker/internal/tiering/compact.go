@@ -87,7 +87,7 @@ func (d *delayedOffset) follow(current kafka.Offset, nowMs, delayMs int64) kafka
 
 // tierCleaning is one compaction pass over the tier of a partition. It is the counterpart of storage.Log.Clean.
 type tierCleaning struct {
-	*term
+	term  *term
 	state *logState
 	pass  *compaction.Pass
 	// file receives the retained batches of one new segment at a time.
@@ -136,8 +136,8 @@ func (t *term) compact(ctx context.Context) error {
 
 // beginPass creates c.pass, and adds the keys of the dirty pieces to its offset map.
 func (c *tierCleaning) beginPass(ctx context.Context, backlog compaction.Backlog, memory []byte) (err error) {
-	log, s := c.replica.Log(), c.state
-	_, diskCleanedEnd := c.cleanedEnds(s)
+	log, s := c.term.replica.Log(), c.state
+	_, diskCleanedEnd := c.term.cleanedEnds(s)
 	o := compaction.Options{
 		FirstDirtyOffset:       backlog.FirstDirtyOffset,
 		FirstUncleanableOffset: backlog.FirstUncleanableOffset,
@@ -147,12 +147,12 @@ func (c *tierCleaning) beginPass(ctx context.Context, backlog compaction.Backlog
 		DeletesEnd:             min(diskCleanedEnd, log.IndexLimit()),
 		IsDelayTopic:           s.config.Queue.IsDelayTopic(),
 		Memory:                 memory,
-		LoadFactor:             c.m.opts.Config().LogCleanerIOBufferLoadFactor,
+		LoadFactor:             c.term.m.opts.Config().LogCleanerIOBufferLoadFactor,
 	}
 	_, _ = rand.Read(o.Secret[:]) // crypto/rand.Read never fails.
-	remote := c.remoteLog()
+	remote := c.term.remoteLog()
 	remote.View = s.view
-	if o.Aborted, err = c.m.cache.Aborted(ctx, remote, s.start, o.FirstUncleanableOffset); err != nil {
+	if o.Aborted, err = c.term.m.cache.Aborted(ctx, remote, s.start, o.FirstUncleanableOffset); err != nil {
 		return err
 	}
 	c.pass = compaction.NewPass(o)
@@ -170,7 +170,7 @@ func (c *tierCleaning) beginPass(ctx context.Context, backlog compaction.Backlog
 func (c *tierCleaning) eachBatch(
 	ctx context.Context, piece remotemeta.Piece, from kafka.Offset, each func(record.Batch) (bool, error),
 ) error {
-	remote, err := c.m.cache.Open(ctx, c.id, piece.Segment)
+	remote, err := c.term.m.cache.Open(ctx, c.term.id, piece.Segment)
 	if err != nil {
 		return err
 	}
@@ -181,14 +181,15 @@ func (c *tierCleaning) eachBatch(
 // rewriteAll rewrites the pieces from the oldest to the newest, so that an interrupted pass never leaves a value whose
 // tombstone was removed.
 func (c *tierCleaning) rewriteAll(ctx context.Context, firstDirty kafka.Offset) error {
-	path, err := c.m.cache.TempPath()
+	path, err := c.term.m.cache.TempPath()
 	if err == nil {
-		c.file, err = c.m.opts.FS.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
+		c.file, err = c.term.m.opts.FS.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
 	}
 	if err != nil {
 		return err
 	}
-	defer func() { _, _ = c.file.Close(), c.m.opts.FS.Remove(path) }() // The next start removes the file otherwise.
+	// After a failure, the next start removes the file.
+	defer func() { _, _ = c.file.Close(), c.term.m.opts.FS.Remove(path) }()
 	began := time.Now()
 	for pieces := c.state.view.Between(c.state.start, c.pass.End()); len(pieces) > 0; {
 		n := compaction.GroupSize(describePieces(pieces), c.state.config)
@@ -197,7 +198,7 @@ func (c *tierCleaning) rewriteAll(ctx context.Context, firstDirty kafka.Offset) 
 		}
 		pieces = pieces[n:]
 	}
-	c.m.opts.Logger.Info("Compacted the remote segments of a partition", "partition", c.id.String(),
+	c.term.m.opts.Logger.Info("Compacted the remote segments of a partition", "partition", c.term.id.String(),
 		"dirtySection", fmt.Sprintf("[%d, %d)", firstDirty, c.pass.End()), "took", time.Since(began),
 		"startBytes", c.bytesRead, "endBytes", c.bytesKept)
 	return nil
@@ -243,7 +244,7 @@ func (c *tierCleaning) rewrite(ctx context.Context, old []remotemeta.Piece, isLa
 		}
 	}
 	c.bytesKept += size
-	c.m.AwaitBackup(ctx, c.replica)
+	c.term.m.AwaitBackup(ctx, c.term.replica)
 	if err := cmp.Or(ctx.Err(), w.Flush(), c.checkSettings()); err != nil || !changed {
 		return err
 	}
@@ -251,12 +252,12 @@ func (c *tierCleaning) rewrite(ctx context.Context, old []remotemeta.Piece, isLa
 		return errors.New("a compacted segment would exceed 2 GiB: lower segment.bytes")
 	}
 	s.Size = int32(size)
-	producers, err := c.producersAt(ctx, c.state.view, last.Segment, last.To)
+	producers, err := c.term.producersAt(ctx, c.state.view, last.Segment, last.To)
 	if err != nil {
 		return err
 	}
 	epochs = slices.CompactFunc(epochs, func(a, b leaderepoch.Entry) bool { return a.Epoch == b.Epoch })
-	return c.write(ctx, s, &c.failedRewrite, content{
+	return c.term.write(ctx, s, &c.term.failedRewrite, content{
 		name: c.file.Name(), batches: io.NewSectionReader(c.file, 0, size), epochs: epochs, aborted: aborted,
 		producers: producers, isUrgent: c.isUrgent,
 	})
@@ -264,9 +265,9 @@ func (c *tierCleaning) rewrite(ctx context.Context, old []remotemeta.Piece, isLa
 
 // checkSettings returns errSuperseded if the topic's configuration no longer allows this compaction.
 func (c *tierCleaning) checkSettings() error {
-	now := c.replica.Log().Config()
+	now := c.term.replica.Log().Config()
 	if !now.Tier.Enabled || !now.Cleanup.Compact || now.MinCompactionLagMs > c.state.config.MinCompactionLagMs ||
-		c.pass.End() > c.replica.Log().TableLimit() {
+		c.pass.End() > c.term.replica.Log().TableLimit() {
 		return errSuperseded
 	}
 	return nil

@@ -35,7 +35,7 @@ type Cut struct {
 
 // heldPartition is a partition of a Cut whose segments have not been listed yet.
 type heldPartition struct {
-	*term
+	term  *term
 	start kafka.Offset
 	// end is noCut before FixEnds. end, isAwaited and isStarted change only under Manager.mu.
 	end                  kafka.Offset
@@ -84,7 +84,7 @@ func (c *Cut) FixEnds() error {
 	c.m.mu.Lock()
 	defer c.m.mu.Unlock()
 	for r, h := range c.held {
-		if end, err := r.CommittedEnd(h.epoch); err == nil {
+		if end, err := r.CommittedEnd(h.term.epoch); err == nil {
 			h.end = end
 		} else if err := c.failure(h.term, err); err != nil {
 			return err
@@ -96,7 +96,7 @@ func (c *Cut) FixEnds() error {
 }
 
 func (c *Cut) releaseLocked(h *heldPartition) {
-	delete(c.held, h.replica)
+	delete(c.held, h.term.replica)
 	close(h.released)
 }
 
@@ -214,7 +214,7 @@ func (c *Cut) next() *heldPartition {
 	for {
 		h := c.queue[len(c.queue)-1]
 		c.queue = c.queue[:len(c.queue)-1]
-		if c.held[h.replica] == h && !h.isStarted {
+		if c.held[h.term.replica] == h && !h.isStarted {
 			h.isStarted = true
 			return h
 		}

@@ -157,7 +157,7 @@ func (r *Reader) handleResult(a fetchResult) error {
 // scanAll scans the records in a Fetch response. It stops early if the reader has used up its CPU time slice. It stores
 // per-partition errors in the failures map.
 func (r *Reader) scanAll(a fetchResult, failures map[*partition]error, yield func()) error {
-	s, fetched := scan{Reader: r, maxDecompressed: NormalSize, yield: yield}, 0
+	s, fetched := scan{reader: r, maxDecompressed: NormalSize, yield: yield}, 0
 	if a.large {
 		s.maxDecompressed = largeSize
 	}

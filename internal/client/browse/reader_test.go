@@ -18,7 +18,7 @@ func TestScanSkipsOffsetsRemovedByCompaction(t *testing.T) {
 	builder.AppendAt(12, 1, nil, nil)
 	builder.SetLastOffset(19)
 	p := &partition{next: 13, end: 20}
-	s := scan{Reader: &Reader{partitions: []*partition{p}}, yield: func() {}}
+	s := scan{reader: &Reader{partitions: []*partition{p}}, yield: func() {}}
 	err := s.scanPartition(p, fetch.Result{Data: &kmsg.FetchResponseTopicPartition{RecordBatches: builder.Build()}})
 	if err != nil || p.next != 20 {
 		t.Errorf("at %d: %v", p.next, err)

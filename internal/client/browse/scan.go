@@ -17,7 +17,7 @@ const timeSlice = 50 * time.Millisecond
 // scan holds the state for processing one Fetch response. Processing stops when timeSlice has elapsed, so that other
 // readers get CPU time. The unprocessed records are fetched again later.
 type scan struct {
-	*Reader
+	reader          *Reader
 	maxDecompressed int
 	yield           func()
 	// size is the number of bytes scanned so far. queueBudget is the space, in bytes, that remains in the current
@@ -29,10 +29,10 @@ type scan struct {
 }
 
 func (s *scan) scanPartition(p *partition, got fetch.Result) error {
-	if s.query.Follow {
+	if s.reader.query.Follow {
 		p.end = got.End
 	}
-	s.queueBudget = max(1, queueSize/len(s.partitions))
+	s.queueBudget = max(1, queueSize/len(s.reader.partitions))
 	for batch, err := range got.Batches() {
 		switch {
 		case !s.shouldContinue(p):
@@ -114,11 +114,11 @@ func (s *scan) advancePast(p *partition, offset, timestampMs int64, key []byte, 
 	size := overhead + len(key) + valueSize
 	p.lastTimestamp = timestampMs
 	s.size = s.size + size
-	s.scanned = s.scanned + 1
-	if s.query.Key == nil {
+	s.reader.scanned = s.reader.scanned + 1
+	if s.reader.query.Key == nil {
 		return true
 	}
-	return key != nil && bytes.Equal(key, s.query.Key)
+	return key != nil && bytes.Equal(key, s.reader.query.Key)
 }
 
 func (s *scan) advanceTo(p *partition, next int64) {
@@ -134,12 +134,12 @@ func (s *scan) render(p *partition, r *kgo.Record) {
 	r.Partition = p.id.Partition
 	r.Offset = p.next - 1
 	r.Timestamp = time.UnixMilli(p.lastTimestamp)
-	if rendered, err := s.query.Render(r); rendered != nil || err != nil {
+	if rendered, err := s.reader.query.Render(r); rendered != nil || err != nil {
 		p.queue = append(p.queue, result{r.Offset, p.lastTimestamp, rendered, err})
-		s.queued, s.queueBudget = s.queued+len(rendered), s.queueBudget-len(rendered)
-		if err != nil || len(p.queue) == s.query.Limit-s.returned {
+		s.reader.queued, s.queueBudget = s.reader.queued+len(rendered), s.queueBudget-len(rendered)
+		if err != nil || len(p.queue) == s.reader.query.Limit-s.reader.returned {
 			s.queueBudget = 0
 		}
 	}
-	s.done = s.queued >= 2*queueSize || time.Since(s.started) > timeSlice
+	s.done = s.reader.queued >= 2*queueSize || time.Since(s.started) > timeSlice
 }

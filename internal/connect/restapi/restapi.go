@@ -78,7 +78,7 @@ type endpoint struct {
 
 // call is a request in progress.
 type call struct {
-	*http.Request
+	request   *http.Request
 	response  http.ResponseWriter
 	principal string
 	status    int
@@ -108,7 +108,7 @@ func (s *server) serve(w http.ResponseWriter, r *http.Request, methods map[strin
 		writeError(w, api.Errorf(http.StatusMethodNotAllowed, "HTTP 405 Method Not Allowed"))
 		return
 	}
-	c := &call{Request: r, response: w, status: e.status}
+	c := &call{request: r, response: w, status: e.status}
 	if err := s.authorize(c, e.access); err != nil {
 		writeError(w, err)
 		return
@@ -130,7 +130,7 @@ func (s *server) authorize(c *call, access Access) (err error) {
 		c.principal = "User:ANONYMOUS"
 		return nil
 	}
-	if c.principal, err = s.opts.Authorize(c.Request, access); err == nil {
+	if c.principal, err = s.opts.Authorize(c.request, access); err == nil {
 		return nil
 	}
 	denial := asAPIError(err, http.StatusForbidden)
@@ -174,10 +174,10 @@ func write(w http.ResponseWriter, status int, body any) {
 // decode reads the JSON body. It requires the content type, because a web page can send a POST request without it to
 // any address, without the consent of the server.
 func (c *call) decode(body any) error {
-	if media, _, _ := mime.ParseMediaType(c.Header.Get("Content-Type")); media != "application/json" {
+	if media, _, _ := mime.ParseMediaType(c.request.Header.Get("Content-Type")); media != "application/json" {
 		return api.Errorf(http.StatusUnsupportedMediaType, "HTTP 415 Unsupported Media Type")
 	}
-	decoder := json.NewDecoder(http.MaxBytesReader(c.response, c.Body, maxBodyBytes))
+	decoder := json.NewDecoder(http.MaxBytesReader(c.response, c.request.Body, maxBodyBytes))
 	decoder.DisallowUnknownFields()
 	err := decoder.Decode(body)
 	if _, isTooLarge := errors.AsType[*http.MaxBytesError](err); isTooLarge {
@@ -189,10 +189,12 @@ func (c *call) decode(body any) error {
 }
 
 // connector returns the name of the connector in the path.
-func (c *call) connector() string { return c.PathValue("connector") }
+func (c *call) connector() string { return c.request.PathValue("connector") }
 
 // flag returns a Boolean query parameter. As in Kafka, every value except true is false.
-func (c *call) flag(name string) bool { return strings.EqualFold(c.URL.Query().Get(name), "true") }
+func (c *call) flag(name string) bool {
+	return strings.EqualFold(c.request.URL.Query().Get(name), "true")
+}
 
 // warn adds warnings to the headers of the response.
 func (c *call) warn(warnings []string) {
@@ -214,11 +216,11 @@ func (c *call) stored(result *worker.Stored, err error) (any, error) {
 	c.warn(result.Warnings)
 	if result.IsCreated {
 		scheme := "http://"
-		if c.TLS != nil {
+		if c.request.TLS != nil {
 			scheme = "https://"
 		}
 		c.status = http.StatusCreated
-		c.response.Header().Set("Location", scheme+c.Host+"/connectors/"+url.PathEscape(result.Connector.Name))
+		c.response.Header().Set("Location", scheme+c.request.Host+"/connectors/"+url.PathEscape(result.Connector.Name))
 	}
 	return result.Connector, nil
 }

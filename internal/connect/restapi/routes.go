@@ -85,7 +85,7 @@ func (s *server) health(_ context.Context, c *call) (any, error) {
 }
 
 func (s *server) list(ctx context.Context, c *call) (any, error) {
-	expand := c.URL.Query()["expand"]
+	expand := c.request.URL.Query()["expand"]
 	if slices.Contains(expand, "info") {
 		if err := s.authorize(c, ReadConfig); err != nil {
 			return nil, err
@@ -140,7 +140,7 @@ func (s *server) patch(ctx context.Context, c *call) (any, error) {
 		return nil, err
 	}
 	// A proxy that compresses responses may have marked the tag as weak, or added a suffix such as -gzip.
-	version, _, _ := strings.Cut(strings.Trim(strings.TrimPrefix(c.Header.Get("If-Match"), "W/"), `"*`), "-")
+	version, _, _ := strings.Cut(strings.Trim(strings.TrimPrefix(c.request.Header.Get("If-Match"), "W/"), `"*`), "-")
 	return c.stored(s.worker.Patch(ctx, c.connector(), version, patch, c.principal))
 }
 
@@ -163,7 +163,7 @@ func (s *server) snapshot(ctx context.Context, c *call) (any, error) {
 }
 
 func (c *call) task() (api.TaskID, error) {
-	index, err := strconv.Atoi(c.PathValue("task"))
+	index, err := strconv.Atoi(c.request.PathValue("task"))
 	if err != nil {
 		return api.TaskID{}, noSuchPath()
 	}
@@ -217,8 +217,8 @@ func (s *server) resetOffsets(ctx context.Context, c *call) (any, error) {
 }
 
 func (s *server) plugins(_ context.Context, c *call) (any, error) {
-	plugins := s.worker.Plugins(!c.URL.Query().Has("connectorsOnly") || c.flag("connectorsOnly"))
-	if !slices.Contains(c.URL.Query()["expand"], "description") {
+	plugins := s.worker.Plugins(!c.request.URL.Query().Has("connectorsOnly") || c.flag("connectorsOnly"))
+	if !slices.Contains(c.request.URL.Query()["expand"], "description") {
 		for i := range plugins {
 			plugins[i].Description = ""
 		}
@@ -227,7 +227,7 @@ func (s *server) plugins(_ context.Context, c *call) (any, error) {
 }
 
 func (s *server) pluginSettings(_ context.Context, c *call) (any, error) {
-	return s.worker.PluginSettings(c.PathValue("plugin"))
+	return s.worker.PluginSettings(c.request.PathValue("plugin"))
 }
 
 func (s *server) validate(ctx context.Context, c *call) (any, error) {
@@ -239,7 +239,7 @@ func (s *server) validate(ctx context.Context, c *call) (any, error) {
 	if c.flag("offline") {
 		scope = worker.Offline
 	}
-	result, warnings, err := s.worker.Validate(ctx, c.PathValue("plugin"), config, c.principal, scope)
+	result, warnings, err := s.worker.Validate(ctx, c.request.PathValue("plugin"), config, c.principal, scope)
 	c.warn(warnings)
 	return result, err
 }
@@ -249,7 +249,7 @@ func (s *server) loggers(ctx context.Context, _ *call) (any, error) {
 }
 
 func (c *call) checkLogger() error {
-	if name := c.PathValue("logger"); !strings.EqualFold(name, worker.RootLogger) {
+	if name := c.request.PathValue("logger"); !strings.EqualFold(name, worker.RootLogger) {
 		return api.Errorf(http.StatusNotFound, "Logger %s not found.", name)
 	}
 	return nil
@@ -267,7 +267,7 @@ func (s *server) setLogger(ctx context.Context, c *call) (any, error) {
 	if request.Level == "" {
 		return nil, api.Errorf(http.StatusBadRequest, "Desired 'level' parameter was not specified in request.")
 	}
-	isClusterWide := strings.EqualFold(c.URL.Query().Get("scope"), "cluster")
+	isClusterWide := strings.EqualFold(c.request.URL.Query().Get("scope"), "cluster")
 	err := s.worker.SetLogLevel(ctx, request.Level, isClusterWide)
 	if isClusterWide {
 		c.status = http.StatusNoContent
@@ -284,11 +284,11 @@ const (
 )
 
 func (s *server) try(ctx context.Context, c *call) (any, error) {
-	limit, err := strconv.Atoi(cmp.Or(c.URL.Query().Get("limit"), "10"))
+	limit, err := strconv.Atoi(cmp.Or(c.request.URL.Query().Get("limit"), "10"))
 	if err != nil || limit < 1 || limit > maxSamples {
 		return nil, api.Errorf(http.StatusBadRequest, "The parameter limit must be a number from 1 to %d", maxSamples)
 	}
-	wait, err := time.ParseDuration(cmp.Or(c.URL.Query().Get("wait"), "10s"))
+	wait, err := time.ParseDuration(cmp.Or(c.request.URL.Query().Get("wait"), "10s"))
 	if err != nil || wait <= 0 || wait > maxWait {
 		return nil, api.Errorf(http.StatusBadRequest,
 			"The parameter wait must be a duration such as 10s, and at most %v", maxWait)

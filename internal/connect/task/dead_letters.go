@@ -22,9 +22,9 @@ const deadLetterKey = "errors.deadletterqueue.topic.name"
 //
 // In Apache Kafka: DeadLetterQueueReporter.
 type deadLetters struct {
-	*producer
-	topic   string
-	pending []*kgo.Record
+	producer *producer
+	topic    string
+	pending  []*kgo.Record
 }
 
 func (j *job) newDeadLetters() (*deadLetters, error) {
@@ -47,8 +47,8 @@ func (d *deadLetters) prepare(ctx context.Context) error {
 	}
 	return d.producer.prepare(ctx, d.topic, func(string) *topicSpec {
 		const key = "errors.deadletterqueue.topic.replication.factor"
-		replicas := d.Config.Int(key)
-		if brokers := len(d.client.DiscoveredBrokers()); !d.Config.IsSet(key) && brokers > 0 {
+		replicas := d.producer.job.Config.Int(key)
+		if brokers := len(d.producer.client.DiscoveredBrokers()); !d.producer.job.Config.IsSet(key) && brokers > 0 {
 			replicas = min(replicas, brokers)
 		}
 		return &topicSpec{partitions: 1, replicas: replicas}
@@ -66,16 +66,16 @@ func (d *deadLetters) add(r *kgo.Record, failure *recordError) {
 	if r.Timestamp.UnixMilli() >= 0 {
 		letter.Timestamp = r.Timestamp
 	}
-	if d.Config.Bool("errors.deadletterqueue.context.headers.enable") {
+	if d.producer.job.Config.Bool("errors.deadletterqueue.context.headers.enable") {
 		exception := "org.apache.kafka.connect.errors.DataException"
-		message := d.spec.Redact(failure.err.Error())
+		message := d.producer.job.spec.Redact(failure.err.Error())
 		message = message[:min(len(message), maxTextSize)]
 		for _, header := range [][2]string{
 			{"topic", r.Topic},
 			{"partition", strconv.Itoa(int(r.Partition))},
 			{"offset", strconv.FormatInt(r.Offset, 10)},
-			{"connector.name", d.spec.Connector},
-			{"task.id", strconv.Itoa(d.spec.Index)},
+			{"connector.name", d.producer.job.spec.Connector},
+			{"task.id", strconv.Itoa(d.producer.job.spec.Index)},
 			{"stage", failure.stage},
 			{"class.name", failure.class},
 			{"exception.class.name", exception},
@@ -98,20 +98,20 @@ func (d *deadLetters) flush(ctx context.Context) error {
 	d.pending = nil
 	err := d.prepare(ctx)
 	for _, letter := range letters {
-		err = cmp.Or(err, d.checkSize(letter))
+		err = cmp.Or(err, d.producer.checkSize(letter))
 	}
 	if err == nil {
-		err = d.client.ProduceSync(ctx, letters...).FirstErr()
+		err = d.producer.client.ProduceSync(ctx, letters...).FirstErr()
 	}
 	if err != nil {
 		return fmt.Errorf("cannot write to the dead-letter topic %s: %w", d.topic, client.ExplainProduceError(err))
 	}
-	d.monitor.update(func(r *Report) { r.DeadLetters += int64(len(letters)) })
+	d.producer.job.monitor.update(func(r *Report) { r.DeadLetters += int64(len(letters)) })
 	return nil
 }
 
 func (d *deadLetters) close() {
 	if d != nil {
-		d.client.Close()
+		d.producer.client.Close()
 	}
 }

@@ -120,7 +120,7 @@ const DivergedField = "diverged"
 
 // groupOffsets is the offsets of a sink, which its consumer group stores.
 type groupOffsets struct {
-	*job
+	job    *job
 	client *kgo.Client
 }
 
@@ -129,12 +129,12 @@ func sinkOffset(topic string, partition int32) connect.Offset {
 }
 
 func (g *groupOffsets) load(ctx context.Context) ([]connect.Offset, error) {
-	if err := g.authorizeGroup(ctx); err != nil {
+	if err := g.job.authorizeGroup(ctx); err != nil {
 		return nil, err
 	}
-	committed, err := kadm.NewClient(g.client).FetchOffsets(ctx, g.group())
+	committed, err := kadm.NewClient(g.client).FetchOffsets(ctx, g.job.group())
 	if err = cmp.Or(err, committed.Error()); err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
-		return nil, explainKafka(err, "cannot read the offsets of the group %s", g.group())
+		return nil, explainKafka(err, "cannot read the offsets of the group %s", g.job.group())
 	}
 	offsets := []connect.Offset{}
 	for _, c := range committed.Sorted() {
@@ -154,7 +154,7 @@ func (g *groupOffsets) resetList(ctx context.Context) ([]connect.Offset, error) 
 	if err != nil {
 		return nil, err
 	}
-	topics, _, err := g.findTopics(ctx, g.client)
+	topics, _, err := g.job.findTopics(ctx, g.client)
 	if err != nil {
 		return nil, err
 	}
@@ -185,7 +185,7 @@ func (g *groupOffsets) edit(ctx context.Context, offsets []connect.Offset, appro
 		if err := kafka.ValidateTopicName(topic); err != nil {
 			return fmt.Errorf("%w: %w", ErrInvalidOffsets, err)
 		}
-		if err := g.authorizeTopic(ctx, kmsg.ACLOperationRead, topic); err != nil {
+		if err := g.job.authorizeTopic(ctx, kmsg.ACLOperationRead, topic); err != nil {
 			return fmt.Errorf("%w: %w", ErrInvalidOffsets, err)
 		}
 		offsets[i] = sinkOffset(topic, int32(partition))
@@ -202,19 +202,19 @@ func (g *groupOffsets) edit(ctx context.Context, offsets []connect.Offset, appro
 	if err := approve(); err != nil {
 		return err
 	}
-	if err := g.forgetOrigins(ctx, offsets); err != nil {
+	if err := g.job.forgetOrigins(ctx, offsets); err != nil {
 		return err
 	}
 	admin := kadm.NewClient(g.client)
 	if len(changed) > 0 {
-		if err := admin.CommitAllOffsets(ctx, g.group(), changed); err != nil {
+		if err := admin.CommitAllOffsets(ctx, g.job.group(), changed); err != nil {
 			return fmt.Errorf("%w: %w", ErrInvalidOffsets, client.ExplainError(err, ""))
 		}
 	}
 	if len(deleted) == 0 {
 		return nil
 	}
-	results, err := admin.DeleteOffsets(ctx, g.group(), deleted)
+	results, err := admin.DeleteOffsets(ctx, g.job.group(), deleted)
 	results.EachError(func(_ string, _ int32, partitionErr error) {
 		if !errors.Is(partitionErr, kerr.UnknownTopicOrPartition) {
 			err = cmp.Or(err, partitionErr)
@@ -223,25 +223,26 @@ func (g *groupOffsets) edit(ctx context.Context, offsets []connect.Offset, appro
 	if errors.Is(err, kerr.GroupIDNotFound) {
 		return nil
 	}
-	return explainKafka(err, "cannot delete the offsets of the group %s", g.group())
+	return explainKafka(err, "cannot delete the offsets of the group %s", g.job.group())
 }
 
 // ensureEmpty evicts the tasks that were killed before they could leave the group, and checks that no member is left.
 func (g *groupOffsets) ensureEmpty(ctx context.Context) error {
-	if err := g.authorizeGroup(ctx); err != nil {
+	if err := g.job.authorizeGroup(ctx); err != nil {
 		return err
 	}
 	var dead []string
-	for _, member := range g.members(ctx, g.client) {
-		if _, ok := g.taskIndex(member); ok {
+	for _, member := range g.job.members(ctx, g.client) {
+		if _, ok := g.job.taskIndex(member); ok {
 			dead = append(dead, member.MemberID)
 		}
 	}
-	if err := g.evict(ctx, g.client, dead...); err != nil {
-		return explainKafka(err, "cannot remove the stopped tasks from the group %s", g.group())
+	if err := g.job.evict(ctx, g.client, dead...); err != nil {
+		return explainKafka(err, "cannot remove the stopped tasks from the group %s", g.job.group())
 	}
-	if len(g.members(ctx, g.client)) > 0 {
-		return fmt.Errorf("%w: the group %s still has members. Stop them, and try again", ErrInvalidOffsets, g.group())
+	if len(g.job.members(ctx, g.client)) > 0 {
+		return fmt.Errorf("%w: the group %s still has members. Stop them, and try again",
+			ErrInvalidOffsets, g.job.group())
 	}
 	return nil
 }

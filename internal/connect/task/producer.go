@@ -33,7 +33,7 @@ const (
 
 // producer is a Kafka producer that writes with the permissions of a connector's creator, and creates missing topics.
 type producer struct {
-	*job
+	job            *job
 	client         *kgo.Client
 	maxRequestSize int
 	// limits maps the name of each prepared topic to the largest batch that it accepts, in bytes.
@@ -78,7 +78,7 @@ func recordSize(r *kgo.Record) int {
 // topic exists. If spec returns nil, it leaves the creation to the broker's auto.create.topics.enable. Calls of prepare
 // must not overlap.
 func (p *producer) prepare(ctx context.Context, topic string, spec func(topic string) *topicSpec) error {
-	if err := p.authorizeTopic(ctx, kmsg.ACLOperationWrite, topic); err != nil {
+	if err := p.job.authorizeTopic(ctx, kmsg.ACLOperationWrite, topic); err != nil {
 		return err
 	}
 	return p.prepareAuthorized(ctx, topic, spec)
@@ -93,16 +93,16 @@ func (p *producer) prepareAuthorized(ctx context.Context, topic string, spec fun
 	if p.topics > maxTopics {
 		return fmt.Errorf("the task has written to %d topics, which is the limit. Check how it names topics", maxTopics)
 	}
-	admin, err := p.newClient("admin")
+	admin, err := p.job.newClient("admin")
 	if err != nil {
 		return err
 	}
 	defer admin.Close()
-	if err := p.retry(ctx, func() error { return p.ensure(ctx, admin, topic, spec) }); err != nil {
+	if err := p.job.retry(ctx, func() error { return p.ensure(ctx, admin, topic, spec) }); err != nil {
 		return err
 	}
 	p.limits.Store(topic, int32(min(max(maxMessageBytes(ctx, admin, topic), minBatchBytes), p.maxRequestSize)))
-	return p.awaitProducerID(ctx, p.client)
+	return p.job.awaitProducerID(ctx, p.client)
 }
 
 // awaitProducerID must precede the first record of a client. A client with buffered records requests its ID again and
@@ -126,8 +126,8 @@ func (p *producer) ensure(ctx context.Context, admin *kgo.Client, topic string, 
 	create := connect.Permission{
 		Operation: kmsg.ACLOperationCreate, Resource: kmsg.ACLResourceTypeCluster, Name: clusterName,
 	}
-	if p.Authorize(ctx, create) != nil {
-		if err := p.authorizeTopic(ctx, kmsg.ACLOperationCreate, topic); err != nil {
+	if p.job.Authorize(ctx, create) != nil {
+		if err := p.job.authorizeTopic(ctx, kmsg.ACLOperationCreate, topic); err != nil {
 			return connect.Retriable(fmt.Errorf("the topic %s does not exist: %w", topic, err))
 		}
 	}

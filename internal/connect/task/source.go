@@ -219,7 +219,7 @@ func (s *source) write(ctx context.Context) error {
 
 // round writes some batches and their offsets.
 type round struct {
-	*source
+	source *source
 	// records counts the records of the batches, and written those that were not dropped.
 	records, written int
 	// latest holds the offsets by their ranks and keys.
@@ -232,21 +232,21 @@ type round struct {
 }
 
 func (r *round) run(ctx context.Context, batch *sourceBatch) error {
-	producer, isTransaction := r.producer.client, r.spec.Worker.IsExactlyOnce
+	producer, isTransaction := r.source.producer.client, r.source.spec.Worker.IsExactlyOnce
 	if isTransaction {
 		if err := producer.BeginTransaction(); err != nil {
 			return explainKafka(err, "cannot begin a transaction")
 		}
-		defer r.pace.EndTransaction(r.transactionTimeout())
+		defer r.source.pace.EndTransaction(r.transactionTimeout())
 	}
 	r.latest = map[int]map[string]connect.Offset{}
 	for start := time.Now(); batch != nil; batch = r.next(ctx, start) {
 		if isTransaction {
-			r.pace.Count(len(batch.records))
+			r.source.pace.Count(len(batch.records))
 		}
-		_ = r.monitor.await(waitForKafka, 0, func() error { r.produce(ctx, batch); return nil })
+		_ = r.source.monitor.await(waitForKafka, 0, func() error { r.produce(ctx, batch); return nil })
 	}
-	err := r.monitor.await(waitForKafka, 0, func() error {
+	err := r.source.monitor.await(waitForKafka, 0, func() error {
 		if !isTransaction || r.onWritten != nil {
 			if err := r.flush(ctx); err != nil {
 				return err
@@ -259,7 +259,7 @@ func (r *round) run(ctx context.Context, batch *sourceBatch) error {
 		for _, rank := range sorts.SortedKeys(r.latest) {
 			stages = append(stages, slices.Collect(maps.Values(r.latest[rank])))
 		}
-		return r.offsets.store(ctx, stages, func() error {
+		return r.source.offsets.store(ctx, stages, func() error {
 			if err := r.flush(ctx); err != nil || !isTransaction {
 				return err
 			}
@@ -270,7 +270,7 @@ func (r *round) run(ctx context.Context, batch *sourceBatch) error {
 		r.abort(ctx)
 		return err
 	}
-	r.monitor.addWritten(r.written)
+	r.source.monitor.addWritten(r.written)
 	for _, callback := range r.onCommitted {
 		callback()
 	}
@@ -278,7 +278,7 @@ func (r *round) run(ctx context.Context, batch *sourceBatch) error {
 }
 
 func (r *round) transactionTimeout() time.Duration {
-	return r.producer.client.OptValue(kgo.TransactionTimeout).(time.Duration)
+	return r.source.producer.client.OptValue(kgo.TransactionTimeout).(time.Duration)
 }
 
 const waitForKafka = "Kafka to acknowledge records. Check the health of the cluster"
@@ -288,21 +288,21 @@ func (r *round) next(ctx context.Context, start time.Time) *sourceBatch {
 	if r.records >= maxRoundRecords || r.failure.Load() != nil {
 		return nil
 	}
-	if r.spec.Worker.IsExactlyOnce && r.Config.String("transaction.boundary") == "interval" {
-		interval := r.spec.Worker.OffsetFlushInterval
-		if r.Config.IsSet("transaction.boundary.interval.ms") {
-			interval = r.Config.Millis("transaction.boundary.interval.ms")
+	if r.source.spec.Worker.IsExactlyOnce && r.source.Config.String("transaction.boundary") == "interval" {
+		interval := r.source.spec.Worker.OffsetFlushInterval
+		if r.source.Config.IsSet("transaction.boundary.interval.ms") {
+			interval = r.source.Config.Millis("transaction.boundary.interval.ms")
 		}
 		// Leave half of the transaction's timeout for committing it.
 		interval = min(interval, r.transactionTimeout()/2)
 		select {
-		case batch := <-r.queue:
+		case batch := <-r.source.queue:
 			return batch
 		case <-time.After(interval - time.Since(start)):
 		case <-ctx.Done():
 		}
-	} else if len(r.queue) > 0 && time.Since(start) < maxRound && !r.pace.IsFull() {
-		return <-r.queue
+	} else if len(r.source.queue) > 0 && time.Since(start) < maxRound && !r.source.pace.IsFull() {
+		return <-r.source.queue
 	}
 	return nil
 }
@@ -319,15 +319,15 @@ func (r *round) produce(ctx context.Context, batch *sourceBatch) {
 	})
 	for i := range batch.records {
 		if record := &batch.records[i]; record.Topic != "" {
-			r.deliveries.Produce(ctx, r.producer.client, record, done)
+			r.deliveries.Produce(ctx, r.source.producer.client, record, done)
 			r.written++
 		}
 	}
-	r.space.Release(batch.size)
+	r.source.space.Release(batch.size)
 	r.records += max(len(batch.records), 1)
 	for _, offset := range batch.offsets {
 		rank := 0
-		if batch.rank != nil && !r.spec.Worker.IsExactlyOnce {
+		if batch.rank != nil && !r.source.spec.Worker.IsExactlyOnce {
 			rank = batch.rank(offset)
 		}
 		if r.latest[rank] == nil {
@@ -356,7 +356,7 @@ func (b *sourceBatch) positions() []connect.Position {
 
 // flush waits until all records of the round have been acknowledged.
 func (r *round) flush(ctx context.Context) error {
-	if err := r.deliveries.Flush(ctx, r.producer.client); err != nil {
+	if err := r.deliveries.Flush(ctx, r.source.producer.client); err != nil {
 		return err
 	}
 	if err := r.failure.Load(); err != nil {
@@ -367,11 +367,11 @@ func (r *round) flush(ctx context.Context) error {
 
 // abort tries to end a failed transaction, so that consumers need not wait for the next task or for its timeout.
 func (r *round) abort(ctx context.Context) {
-	if r.spec.Worker.IsExactlyOnce {
+	if r.source.spec.Worker.IsExactlyOnce {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
-		if r.producer.client.AbortBufferedRecords(ctx) == nil {
-			_ = r.producer.client.EndTransaction(ctx, kgo.TryAbort)
+		if r.source.producer.client.AbortBufferedRecords(ctx) == nil {
+			_ = r.source.producer.client.EndTransaction(ctx, kgo.TryAbort)
 		}
 	}
 }

@@ -29,7 +29,7 @@ import (
 //
 // In Apache Kafka: ConnectorOffsetBackingStore.
 type offsetStore struct {
-	*job
+	job      *job
 	producer *producer
 	// primary is the topic that decides. backup is the worker's topic if the connector has its own, and otherwise nil.
 	primary offsetTopic
@@ -97,12 +97,12 @@ func (s *offsetStore) close() {
 // otherwise start from its beginning, fail to store an offset, and repeat the same records after each restart.
 func (s *offsetStore) prepare(ctx context.Context) error {
 	if s.backup != nil || s.primary.client == s.worker {
-		if err := s.awaitProducerID(ctx, s.worker); err != nil {
+		if err := s.job.awaitProducerID(ctx, s.worker); err != nil {
 			return err
 		}
 	}
 	if s.backup == nil {
-		return s.retry(ctx, func() error {
+		return s.job.retry(ctx, func() error {
 			_, err := client.DescribeTopic(ctx, s.primary.client, s.primary.name, false)
 			if errors.Is(err, kerr.UnknownTopicOrPartition) {
 				return connect.Retriable(fmt.Errorf("the offsets topic %s does not exist. Restore it, or restart a "+
@@ -127,17 +127,17 @@ func (s *offsetStore) authorizeWrite(ctx context.Context) error {
 	p := connect.Permission{
 		Operation: kmsg.ACLOperationWrite, Resource: kmsg.ACLResourceTypeTopic, Name: s.primary.name,
 	}
-	if s.primary.name == s.spec.Worker.OffsetsTopic {
-		return s.host.Authorize(ctx, s.spec.Creator, p)
+	if s.primary.name == s.job.spec.Worker.OffsetsTopic {
+		return s.job.host.Authorize(ctx, s.job.spec.Creator, p)
 	}
-	return s.Authorize(ctx, p)
+	return s.job.Authorize(ctx, p)
 }
 
 // load returns the committed offsets of the connector, sorted by partition.
 func (s *offsetStore) load(ctx context.Context) ([]connect.Offset, error) {
 	found := map[string]connect.Offset{}
 	if s.backup != nil {
-		if err := s.authorizeTopic(ctx, kmsg.ACLOperationRead, s.primary.name); err != nil {
+		if err := s.job.authorizeTopic(ctx, kmsg.ACLOperationRead, s.primary.name); err != nil {
 			return nil, err
 		}
 	}
@@ -161,17 +161,17 @@ func (s *offsetStore) load(ctx context.Context) ([]connect.Offset, error) {
 // scanWorkerTopic calls scan for the worker's topic. That topic has the offsets of all users, so the scan must not
 // count against the quota of the connector's creator.
 func (s *offsetStore) scanWorkerTopic(ctx context.Context, found map[string]connect.Offset) error {
-	reader, err := s.newWorkerClient()
+	reader, err := s.job.newWorkerClient()
 	if err != nil {
 		return err
 	}
 	defer reader.Close()
-	return s.scan(ctx, offsetTopic{s.spec.Worker.OffsetsTopic, reader}, found)
+	return s.scan(ctx, offsetTopic{s.job.spec.Worker.OffsetsTopic, reader}, found)
 }
 
 // scan adds the connector's latest offsets in a topic to found.
 func (s *offsetStore) scan(ctx context.Context, topic offsetTopic, found map[string]connect.Offset) error {
-	name := asJSON(connect.Data{Value: s.spec.Connector})
+	name := asJSON(connect.Data{Value: s.job.spec.Connector})
 	latest := map[string]*kgo.Record{}
 	err := client.ScanTopic(ctx, topic.client, topic.name, func(r *kgo.Record) error {
 		if bytes.Contains(r.Key, name) {
@@ -296,5 +296,5 @@ func (s *offsetStore) keysOf(offset connect.Offset) []string {
 	if offset.Partition != nil {
 		partition = offset.Partition
 	}
-	return []string{string(asJSON(connect.Data{Value: []any{s.spec.Connector, partition}}))}
+	return []string{string(asJSON(connect.Data{Value: []any{s.job.spec.Connector, partition}}))}
 }

@@ -49,7 +49,7 @@ func (l *Local) Try(ctx context.Context, spec Spec, limit int, wait time.Duratio
 
 // trial collects the samples of one call of Try.
 type trial struct {
-	lifecycle
+	lifecycle   lifecycle
 	limit, size int
 	samples     []Sample
 	// hasStarted is true when the trial only waits for records, so that a timeout is not an error.
@@ -57,20 +57,21 @@ type trial struct {
 }
 
 func (t *trial) trySource(ctx context.Context) error {
-	defer t.closeConnector(t.Source)
-	if err := t.Source.Open(ctx, &connect.SourceTask{Task: t.connectorTask(), IsDryRun: true}); err != nil {
+	defer t.lifecycle.closeConnector(t.lifecycle.Source)
+	task := &connect.SourceTask{Task: t.lifecycle.connectorTask(), IsDryRun: true}
+	if err := t.lifecycle.Source.Open(ctx, task); err != nil {
 		return err
 	}
 	for t.hasStarted = true; ; {
-		batch, err := t.Source.Poll(ctx)
+		batch, err := t.lifecycle.Source.Poll(ctx)
 		if err = cmp.Or(err, ctx.Err()); err != nil {
 			return err
 		}
 		for _, r := range batch.Records {
 			origin := r.Topic
-			keep, failure := t.transform(ctx, &r)
+			keep, failure := t.lifecycle.transform(ctx, &r)
 			if keep {
-				failure = t.encode(ctx, &r, new(kgo.Record))
+				failure = t.lifecycle.encode(ctx, &r, new(kgo.Record))
 			}
 			if err := t.add(origin, &r, keep, failure); err != nil {
 				return err
@@ -80,15 +81,15 @@ func (t *trial) trySource(ctx context.Context) error {
 }
 
 func (t *trial) trySink(ctx context.Context) error {
-	if err := t.authorizeSink(ctx); err != nil {
+	if err := t.lifecycle.authorizeSink(ctx); err != nil {
 		return err
 	}
-	consumer, err := t.newConsumer(kgo.ConsumeStartOffset(kgo.NewOffset().AtStart()))
+	consumer, err := t.lifecycle.newConsumer(kgo.ConsumeStartOffset(kgo.NewOffset().AtStart()))
 	if err != nil {
 		return err
 	}
 	defer consumer.Close()
-	topics, missing, err := t.findTopics(ctx, consumer)
+	topics, missing, err := t.lifecycle.findTopics(ctx, consumer)
 	if err != nil {
 		return err
 	}
@@ -104,9 +105,9 @@ func (t *trial) trySink(ctx context.Context) error {
 		}
 		for fetched := range fetches.RecordsAll() {
 			var r connect.SinkRecord
-			keep, failure := false, t.decode(ctx, fetched, &r)
+			keep, failure := false, t.lifecycle.decode(ctx, fetched, &r)
 			if failure == nil {
-				keep, failure = t.transform(ctx, &r.Record)
+				keep, failure = t.lifecycle.transform(ctx, &r.Record)
 			}
 			if err := t.add(fetched.Topic, &r.Record, keep, failure); err != nil {
 				return err
@@ -131,7 +132,7 @@ func (t *trial) add(origin string, r *connect.Record, keep bool, failure *record
 		t.size += len(sample.Headers[h.Key])
 	}
 	if failure != nil {
-		sample.Error = t.spec.Redact(failure.Error())
+		sample.Error = t.lifecycle.spec.Redact(failure.Error())
 	}
 	if t.isMasked(origin) || t.isMasked(r.Topic) {
 		sample = hide(origin, sample)
@@ -144,7 +145,7 @@ func (t *trial) add(origin string, r *connect.Record, keep bool, failure *record
 }
 
 func (t *trial) isMasked(topic string) bool {
-	return slices.ContainsFunc(t.spec.MaskedTopics, func(pattern string) bool {
+	return slices.ContainsFunc(t.lifecycle.spec.MaskedTopics, func(pattern string) bool {
 		matches, _ := path.Match(pattern, topic) // The patterns were validated with the worker's settings.
 		return matches
 	})

@@ -20,7 +20,7 @@ import (
 // call holds the state of one API request. After a conflicting write, the request's handler runs again with a View of
 // the newer registry state.
 type call struct {
-	*catalog.View
+	view     *catalog.View
 	ctx      context.Context
 	host     *service.Host
 	identity *service.Identity
@@ -50,7 +50,7 @@ const maxBody = schema.MaxSize
 func (c *call) dispatch() (any, error) {
 	c.subject = c.pathSubject()
 	if slices.Contains(c.route.path, "subjects") {
-		c.subject = c.Unalias(c.subject)
+		c.subject = c.view.Unalias(c.subject)
 	}
 	if c.route.permission != none {
 		if err := c.authorizeSubject(c.route.permission); err != nil {
@@ -206,7 +206,7 @@ func (c *call) render(v *catalog.Version, err error) (*versionResponse, error) {
 	if format == "" && wanted == nil {
 		return s, nil
 	}
-	parsed, err := c.Schema(v)
+	parsed, err := c.view.Schema(v)
 	if err != nil {
 		return nil, err
 	}

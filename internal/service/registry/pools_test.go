@@ -38,7 +38,7 @@ func writeStale(t *testing.T, r *registry, handle func(*call) (any, error)) (any
 	ctx, cancel := context.WithTimeout(t.Context(), requestTimeout)
 	defer cancel()
 	c := &call{ctx: ctx, route: &route{permission: none, handle: handle}}
-	return r.write(c, outcome{base: &snapshot{State: new(catalog.State)}, records: make([]catalog.Record, 1)})
+	return r.write(c, outcome{base: &snapshot{state: new(catalog.State)}, records: make([]catalog.Record, 1)})
 }
 
 func TestRetriedWriteDoesNotWaitForCPULimit(t *testing.T) {

@@ -167,7 +167,7 @@ func (r *registry) writeExclusively(c *call, o outcome) outcome {
 		if err != nil {
 			return outcome{err: readError(err)}
 		}
-		if at.State != o.base.State {
+		if at.state != o.base.state {
 			o = r.evaluateAsWriter(c, at)
 			if o.err != nil || o.isRead() {
 				return o
@@ -238,7 +238,7 @@ func (r *registry) run(c *call, at *snapshot, beginStep func() error) outcome {
 		}
 		return nil
 	}
-	c.View = &catalog.View{State: at.State, Parse: func(source schema.Source) (*schema.Schema, error) {
+	c.view = &catalog.View{State: at.state, Parse: func(source schema.Source) (*schema.Schema, error) {
 		if err := c.beginStep(); err != nil {
 			return nil, err
 		}
@@ -248,7 +248,7 @@ func (r *registry) run(c *call, at *snapshot, beginStep func() error) outcome {
 	if timedOut {
 		err = errBusy
 	}
-	return outcome{at, resp, c.Records(), err}
+	return outcome{at, resp, c.view.Records(), err}
 }
 
 func readError(err error) error { return storeError(catalog.StoreFailed, "cannot be read", err) }

@@ -111,8 +111,8 @@ func TestLeaderAcceptsOnlyOneBatchPerOffset(t *testing.T) {
 			t.Errorf("a stale batch was reported as appended, error %v", err)
 		}
 	}
-	if at := must.Get(s.catchUp(ctx))(t); at.end != 11 || at.Mode("") != catalog.ReadWrite {
-		t.Errorf("got end offset %d and mode %s, want 11 and READWRITE", at.end, at.Mode(""))
+	if at := must.Get(s.catchUp(ctx))(t); at.end != 11 || at.state.Mode("") != catalog.ReadWrite {
+		t.Errorf("got end offset %d and mode %s, want 11 and READWRITE", at.end, at.state.Mode(""))
 	}
 }
 
@@ -133,7 +133,7 @@ func TestCopiedClusterSkipsSchemaIDsOnce(t *testing.T) {
 		content := catalog.Content{Schema: fmt.Sprintf(`{"type":"fixed","name":"%s","size":1}`, subject)}
 		must.Eventually(t, "the registration", func() bool {
 			base := must.Get(s.catchUp(ctx))(t)
-			view := &catalog.View{State: base.State, Parse: schema.Parse}
+			view := &catalog.View{State: base.state, Parse: schema.Parse}
 			id = must.Get(view.Register(subject, catalog.Proposal{Content: content}))(t).ID
 			return must.Get(s.append(ctx, base, view.Records()))(t)
 		})
@@ -163,8 +163,8 @@ func TestWriteIsNotBasedOnRecordsThatTheTopicHasLost(t *testing.T) {
 		b.PowerFailure()
 		b.Start()
 		write(other, must.Get(other.catchUp(ctx))(t), string(mode))
-		if at := must.Get(s.catchUp(ctx))(t); at.end != lost.end || at.Mode("") != mode {
-			t.Fatalf("got the end offset %d and the mode %s, want %d and %s", at.end, at.Mode(""), lost.end, mode)
+		if at := must.Get(s.catchUp(ctx))(t); at.end != lost.end || at.state.Mode("") != mode {
+			t.Fatalf("got the end offset %d and the mode %s, want %d and %s", at.end, at.state.Mode(""), lost.end, mode)
 		}
 		if write(s, lost, "IMPORT") {
 			t.Fatal("a write that is based on a lost record was appended")

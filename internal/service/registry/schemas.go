@@ -23,7 +23,7 @@ func (c *call) readableVersionsWithID(limit int) (visible []*catalog.Version, _ 
 		return nil, statusError(http.StatusNotFound)
 	}
 	var hidden *catalog.Version
-	for v := range c.VersionsWithID(id, c.requestedSubject()) {
+	for v := range c.view.VersionsWithID(id, c.requestedSubject()) {
 		if !c.canRead(v.Subject) {
 			hidden = cmp.Or(hidden, v)
 			continue
@@ -57,7 +57,7 @@ func (c *call) authorizeUse(v *catalog.Version) error {
 }
 
 func (c *call) requestedSubject() catalog.Subject {
-	return c.Unalias(c.qualify(c.query.Get("subject")))
+	return c.view.Unalias(c.qualify(c.query.Get("subject")))
 }
 
 func (c *call) schemaByID() (any, error) {
@@ -72,7 +72,7 @@ func (c *call) schemaByID() (any, error) {
 	requested := c.requestedSubject()
 	c.stable = requested.Name() == "" || requested == s.Subject
 	if c.flag("fetchMaxId") {
-		s.MaxID, c.stable = c.HighestID(s.Subject.Context()), false
+		s.MaxID, c.stable = c.view.HighestID(s.Subject.Context()), false
 	}
 	s.ID = nil
 	if !c.acceptsV8Fields {
@@ -151,12 +151,12 @@ func (c *call) listSchemas() (any, error) {
 		ruleType = c.query.Get("ruleType")
 	)
 	if c.flag("aliases") {
-		aliases = c.Aliases(c.prefix())
+		aliases = c.view.Aliases(c.prefix())
 	}
-	subjects := slices.AppendSeq(c.Subjects(c.prefix(), catalog.All), maps.Keys(aliases))
+	subjects := slices.AppendSeq(c.view.Subjects(c.prefix(), catalog.All), maps.Keys(aliases))
 	sorts.Sort(subjects)
 	for _, subject := range c.filterReadable(slices.Compact(subjects)) {
-		matching, _ := c.Versions(subject, c.filter()) // A subject without matching versions is skipped.
+		matching, _ := c.view.Versions(subject, c.filter()) // A subject without matching versions is skipped.
 		if c.flag("latestOnly") {
 			matching = matching[max(0, len(matching)-1):]
 		}

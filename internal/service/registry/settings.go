@@ -26,9 +26,9 @@ func (c *call) configResponse(config catalog.Config, err error) (any, error) {
 
 func (c *call) showConfig() (any, error) {
 	if c.flag("defaultToGlobal") || c.segment("{subject}") == "" {
-		return c.configResponse(c.Config(c.subject), nil)
+		return c.configResponse(c.view.Config(c.subject), nil)
 	}
-	return c.configResponse(c.OwnConfig(c.subject))
+	return c.configResponse(c.view.OwnConfig(c.subject))
 }
 
 func (c *call) setConfig() (any, error) {
@@ -36,10 +36,10 @@ func (c *call) setConfig() (any, error) {
 	if err := c.decode(&changes); err != nil {
 		return nil, err
 	}
-	return changes, c.Configure(c.subject, changes)
+	return changes, c.view.Configure(c.subject, changes)
 }
 
-func (c *call) deleteConfig() (any, error) { return c.configResponse(c.DeleteConfig(c.subject)) }
+func (c *call) deleteConfig() (any, error) { return c.configResponse(c.view.DeleteConfig(c.subject)) }
 
 type modeBody struct {
 	Mode catalog.Mode `json:"mode"`
@@ -47,9 +47,9 @@ type modeBody struct {
 
 func (c *call) showMode() (any, error) {
 	if c.flag("defaultToGlobal") || c.segment("{subject}") == "" {
-		return modeBody{c.Mode(c.subject)}, nil
+		return modeBody{c.view.Mode(c.subject)}, nil
 	}
-	mode, err := c.OwnMode(c.subject)
+	mode, err := c.view.OwnMode(c.subject)
 	return modeBody{mode}, err
 }
 
@@ -60,7 +60,7 @@ func (c *call) setMode() (any, error) {
 	}
 	var members map[string]json.RawMessage
 	if c.decode(&members) == nil && string(members["mode"]) == "null" {
-		_, _ = c.DeleteMode(c.subject) // DeleteMode fails only if the subject has no mode of its own.
+		_, _ = c.view.DeleteMode(c.subject) // DeleteMode fails only if the subject has no mode of its own.
 		return members, nil
 	}
 	mode := catalog.Mode(strings.ToUpper(string(body.Mode)))
@@ -68,21 +68,21 @@ func (c *call) setMode() (any, error) {
 		// IMPORT mode lets a user choose schema IDs, which are shared between subjects. It therefore requires a
 		// permission on the cluster.
 		err := c.authorize("", configure)
-		if err == nil && !c.flag("force") && c.Mode(c.subject) != mode {
-			err = c.ClearForImport(c.subject)
+		if err == nil && !c.flag("force") && c.view.Mode(c.subject) != mode {
+			err = c.view.ClearForImport(c.subject)
 		}
 		if err != nil {
 			return nil, err
 		}
 	}
-	return body, c.SetMode(c.subject, mode)
+	return body, c.view.SetMode(c.subject, mode)
 }
 
 func (c *call) deleteMode() (any, error) {
 	if c.flag("recursive") && c.subject.Name() == "" {
-		return modeBody{c.DeleteModes(c.subject)}, nil
+		return modeBody{c.view.DeleteModes(c.subject)}, nil
 	}
-	mode, err := c.DeleteMode(c.subject)
+	mode, err := c.view.DeleteMode(c.subject)
 	return modeBody{mode}, err
 }
 
@@ -92,10 +92,10 @@ func (c *call) listContexts() (any, error) {
 	if c.query.Has("schemaId") {
 		return c.contextsOfID(c.query.Get("schemaId"))
 	}
-	contexts := c.Contexts()
+	contexts := c.view.Contexts()
 	if !c.identity.IsAllowed(c.ctx, kmsg.ACLResourceTypeCluster, service.ClusterName, inspect) {
 		visible := map[string]bool{catalog.DefaultContext: true}
-		for _, subject := range c.Subjects(catalog.Subject("").InContext(catalog.AnyContext), catalog.All) {
+		for _, subject := range c.view.Subjects(catalog.Subject("").InContext(catalog.AnyContext), catalog.All) {
 			visible[subject.Context()] = visible[subject.Context()] || c.canRead(subject)
 		}
 		contexts = slices.DeleteFunc(contexts, func(context string) bool { return !visible[context] })
@@ -115,7 +115,7 @@ func (c *call) contextsOfID(text string) (any, error) {
 	// uses maps each schema context to one subject version with this schema ID, preferably one that the caller may
 	// read.
 	uses := map[string]*catalog.Version{}
-	for v := range c.VersionsWithIDInAllContexts(id) {
+	for v := range c.view.VersionsWithIDInAllContexts(id) {
 		if context := v.Subject.Context(); uses[context] == nil || !c.canRead(uses[context].Subject) {
 			uses[context] = v
 		}
@@ -130,7 +130,7 @@ func (c *call) contextsOfID(text string) (any, error) {
 }
 
 func (c *call) deleteContext() (any, error) {
-	return nil, c.DeleteContext(contextName(c.segment("{context}")))
+	return nil, c.view.DeleteContext(contextName(c.segment("{context}")))
 }
 
 func (c *call) clusterIDs() (any, error) {

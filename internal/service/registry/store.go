@@ -41,7 +41,7 @@ type store struct {
 // snapshot is the registry state after replaying _schemas up to a position. attempt identifies the read of _schemas
 // that last found no records after this position. Reads are numbered by store.attempts.
 type snapshot struct {
-	*catalog.State
+	state *catalog.State
 	position
 	partition
 	attempt uint64
@@ -135,7 +135,7 @@ func (s *store) tryCatchUp(ctx context.Context) (*snapshot, error) {
 		s.logger.Error("The topic of the schema registry has lost records and will be read again from the start",
 			"topic", kafka.SchemasTopic, "readUpTo", s.read.end,
 			"hint", "import the missing schemas before their ids are assigned to new schemas")
-		s.read.State = nil
+		s.read.state = nil
 	}
 	s.failing.Store(err != nil)
 	if err != nil {
@@ -162,7 +162,7 @@ func (s *store) refreshMetadata(ctx context.Context) error {
 	case err != nil:
 		return err
 	case p.exists != s.read.exists || p.topicID != s.read.topicID:
-		s.read.State = nil
+		s.read.state = nil
 	case p.exists && p.leaderEpoch < s.read.leaderEpoch:
 		return kerr.FencedLeaderEpoch
 	}
@@ -173,11 +173,11 @@ func (s *store) refreshMetadata(ctx context.Context) error {
 func (s *store) readToEnd(ctx context.Context) error {
 	r := &s.read
 	if !r.exists {
-		r.State = new(catalog.State)
+		r.state = new(catalog.State)
 		return nil
 	}
-	if r.State == nil {
-		r.State = new(catalog.State)
+	if r.state == nil {
+		r.state = new(catalog.State)
 		r.position = position{}
 	}
 	return r.follower.CatchUp(ctx, r.reader(fetchBytes), func(chunk fetch.Chunk) error {
@@ -190,8 +190,8 @@ func (s *store) readToEnd(ctx context.Context) error {
 			}
 			r.external, r.lastEpoch = stored.ProducerID < fenceProducerID, stored.LeaderEpoch
 		}
-		state, skipped := r.Replay(records)
-		r.State = state
+		state, skipped := r.state.Replay(records)
+		r.state = state
 		r.end = kafka.Offset(chunk.Next.Offset)
 		if len(skipped) > 0 {
 			s.logger.Warn("The schema registry skipped records that it cannot parse",
@@ -246,7 +246,7 @@ func (s *store) append(ctx context.Context, base *snapshot, records []catalog.Re
 // Such a cluster has a gap in its leader epochs. The gap grows with the clock, so a later copy skips more IDs.
 func (at *snapshot) nextRecords(wanted []catalog.Record) []catalog.Record {
 	if gap := at.leaderEpoch - at.lastEpoch; gap >= kafka.RestoreEpochGap {
-		if skip, ok := at.SkipIDs(gap); ok {
+		if skip, ok := at.state.SkipIDs(gap); ok {
 			return []catalog.Record{skip}
 		}
 	}
@@ -256,7 +256,7 @@ func (at *snapshot) nextRecords(wanted []catalog.Record) []catalog.Record {
 // knownState returns the registry state that has been read from _schemas so far, without blocking.
 func (s *store) knownState() *catalog.State {
 	if at := s.current.Load(); at != nil {
-		return at.State
+		return at.state
 	}
 	return new(catalog.State)
 }

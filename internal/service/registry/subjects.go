@@ -21,7 +21,7 @@ func (c *call) listSubjects() (any, error) {
 		// has no such default.
 		prefix = catalog.Subject("").InContext(cmp.Or(c.context, catalog.AnyContext))
 	}
-	return page(c, c.filterReadable(c.Subjects(prefix, c.filter()))), nil
+	return page(c, c.filterReadable(c.view.Subjects(prefix, c.filter()))), nil
 }
 
 func (c *call) versionNumbers(versions []*catalog.Version, err error) (any, error) {
@@ -36,7 +36,7 @@ func (c *call) versionNumbers(versions []*catalog.Version, err error) (any, erro
 }
 
 func (c *call) listVersions() (any, error) {
-	return c.versionNumbers(c.Versions(c.subject, c.filter()))
+	return c.versionNumbers(c.view.Versions(c.subject, c.filter()))
 }
 
 // version returns the version of subject whose number is in the request path.
@@ -45,15 +45,15 @@ func (c *call) version(subject catalog.Subject, f catalog.Filter) (*catalog.Vers
 	if err != nil {
 		return nil, err
 	}
-	return c.Version(subject, number, f)
+	return c.view.Version(subject, number, f)
 }
 
 func (c *call) showVersion() (any, error) {
-	return c.render(c.version(c.Locate(c.subject), c.filter()))
+	return c.render(c.version(c.view.Locate(c.subject), c.filter()))
 }
 
 func (c *call) versionByMetadata() (any, error) {
-	versions, err := c.Versions(c.Locate(c.subject), c.filter())
+	versions, err := c.view.Versions(c.view.Locate(c.subject), c.filter())
 	if err != nil {
 		return nil, err
 	}
@@ -74,7 +74,7 @@ func (c *call) referencedBy() (any, error) {
 		return nil, err
 	}
 	var ids []int32
-	for _, from := range c.ReferringVersions(v.Subject, v.Version, c.filter()) {
+	for _, from := range c.view.ReferringVersions(v.Subject, v.Version, c.filter()) {
 		if c.canRead(from.Subject) {
 			ids = append(ids, from.ID)
 		}
@@ -111,7 +111,7 @@ func (c *call) lookUp() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c.render(c.Lookup(c.Locate(c.subject), p, c.filter()))
+	return c.render(c.view.Lookup(c.view.Locate(c.subject), p, c.filter()))
 }
 
 func (c *call) register() (any, error) {
@@ -119,7 +119,7 @@ func (c *call) register() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c.registerResponse(c.Register(c.subject, p))
+	return c.registerResponse(c.view.Register(c.subject, p))
 }
 
 // registerResponse builds the response to a schema registration. Clients that do not accept the fields added in
@@ -145,7 +145,7 @@ func (c *call) retag() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c.registerResponse(c.Retag(v, r))
+	return c.registerResponse(c.view.Retag(v, r))
 }
 
 func (c *call) check() (any, error) {
@@ -157,7 +157,7 @@ func (c *call) check() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	messages, err := c.Check(c.subject, number, p)
+	messages, err := c.view.Check(c.subject, number, p)
 	if e, ok := errors.AsType[*catalog.Error](err); ok && e.Code == catalog.InvalidSchema && c.flag("verbose") {
 		messages, err = []string{e.Message}, nil
 	}
@@ -170,9 +170,9 @@ func (c *call) check() (any, error) {
 
 func (c *call) deleteSubject() (any, error) {
 	if c.flag("permanent") {
-		return c.versionNumbers(c.PurgeSubject(c.subject))
+		return c.versionNumbers(c.view.PurgeSubject(c.subject))
 	}
-	return c.versionNumbers(c.DeleteSubject(c.subject))
+	return c.versionNumbers(c.view.DeleteSubject(c.subject))
 }
 
 func (c *call) deleteVersion() (any, error) {
@@ -180,9 +180,9 @@ func (c *call) deleteVersion() (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	deleteVersion := c.DeleteVersion
+	deleteVersion := c.view.DeleteVersion
 	if c.flag("permanent") {
-		deleteVersion = c.PurgeVersion
+		deleteVersion = c.view.PurgeVersion
 	}
 	v, err := deleteVersion(c.subject, number)
 	if err != nil {

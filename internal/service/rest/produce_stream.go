@@ -148,9 +148,9 @@ func errorReport(err error) object {
 func (p *producer) deliver(entries []json.RawMessage) []object {
 	var records []*kgo.Record
 	var indexes []int
-	reports, asText := make([]object, len(entries)), p.parameters().flag("text")
+	reports, asText := make([]object, len(entries)), p.call.parameters().flag("text")
 	for i, raw := range entries {
-		reports[i] = object{"error_code": http.StatusOK, "cluster_id": p.clusterID, "topic_name": p.topic.Topic}
+		reports[i] = object{"error_code": http.StatusOK, "cluster_id": p.call.clusterID, "topic_name": p.topic.Topic}
 		var e v3Record
 		invalid := service.JSONError(jackson.Unmarshal(raw, &e))
 		if invalid == nil && e.Key == nil && e.Value == nil && !bytes.Contains(raw, []byte("null")) &&

@@ -37,7 +37,7 @@ const (
 
 // producer encodes the records of one request and sends them to the topic named in the request path.
 type producer struct {
-	*call
+	call      *call
 	topic     *topicMetadata
 	registry  *serde.Schemas
 	encodings map[encodingSpec]*partEncoding
@@ -175,7 +175,8 @@ func (p *producer) findSchema(e *partEncoding, spec encodingSpec) (err error) {
 	if id != 0 {
 		e.schema, err = p.registry.ByID(schema.ID{Number: id}, subject)
 	} else if spec.Text != "" {
-		if timeoutErr := p.compute(func() { e.schema, err = p.registry.Parse(e.kind, spec.Text) }); timeoutErr != nil {
+		timeoutErr := p.call.compute(func() { e.schema, err = p.registry.Parse(e.kind, spec.Text) })
+		if timeoutErr != nil {
 			return timeoutErr
 		}
 		if err != nil {
@@ -235,11 +236,12 @@ func (p *producer) encode(e *partEncoding, data json.RawMessage) (b []byte, err 
 			b, err = base64.RawStdEncoding.DecodeString(strings.TrimRight(text, "="))
 		}
 	default:
-		if timeoutErr := p.compute(func() { b, err = e.schema.Encode(e.version.ID, data) }); timeoutErr != nil {
+		if timeoutErr := p.call.compute(func() { b, err = e.schema.Encode(e.version.ID, data) }); timeoutErr != nil {
 			return nil, timeoutErr
 		}
 		if err != nil {
-			return nil, service.Errorf(p.byVersion(42203, http.StatusBadRequest), "The %s does not match schema %d: %v",
+			return nil, service.Errorf(p.call.byVersion(42203, http.StatusBadRequest),
+				"The %s does not match schema %d: %v",
 				e.part, e.version.ID, err)
 		}
 	}
@@ -254,23 +256,23 @@ func (p *producer) encode(e *partEncoding, data json.RawMessage) (b []byte, err 
 // addPending counts size more bytes of encoded data. It returns an error if the request must stop.
 func (p *producer) addPending(size int) error {
 	p.pendingBytes += int64(size)
-	if p.pendingBytes > 2*p.host.Config.MaxRequestBytes {
+	if p.pendingBytes > 2*p.call.host.Config.MaxRequestBytes {
 		// Limit the encoded size too, because default values in a schema can make the records larger than the request.
-		return &http.MaxBytesError{Limit: p.host.Config.MaxRequestBytes}
+		return &http.MaxBytesError{Limit: p.call.host.Config.MaxRequestBytes}
 	}
-	return p.r.Context().Err()
+	return p.call.r.Context().Err()
 }
 
 // send produces the records in order and returns one error per record. A successful record has its partition, offset
 // and timestamp set. The caller must not access a failed record, which the client may still be using.
 func (p *producer) send(records []*kgo.Record) []error {
-	ctx, cancel := context.WithTimeout(p.r.Context(), requestTimeout)
+	ctx, cancel := context.WithTimeout(p.call.r.Context(), requestTimeout)
 	defer cancel()
 	p.pendingBytes, p.pendingHeaders = 0, 0
 	var errs []error
 	if slices.ContainsFunc(records, func(r *kgo.Record) bool { return sizeOf(r) > batchSize }) {
 		errs = p.sendLarge(ctx, records)
-	} else if shared, done, err := p.id.Producer(p.topic); err != nil {
+	} else if shared, done, err := p.call.id.Producer(p.topic); err != nil {
 		errs = slices.Repeat([]error{err}, len(records))
 	} else {
 		errs = produce(ctx, shared, records)
@@ -283,23 +285,23 @@ func (p *producer) send(records []*kgo.Record) []error {
 			err = kerr.TopicAuthorizationFailed
 		}
 		if errors.Is(err, kerr.TopicAuthorizationFailed) &&
-			p.id.IsAllowed(ctx, kmsg.ACLResourceTypeTopic, *p.topic.Topic, kmsg.ACLOperationWrite) {
-			errs[i] = fmt.Errorf("%w %s has Write on topic %s, but %s", err, p.id.Principal, *p.topic.Topic,
+			p.call.id.IsAllowed(ctx, kmsg.ACLResourceTypeTopic, *p.topic.Topic, kmsg.ACLOperationWrite) {
+			errs[i] = fmt.Errorf("%w %s has Write on topic %s, but %s", err, p.call.id.Principal, *p.topic.Topic,
 				client.DelayTargetHint)
 			continue
 		}
-		if message := p.id.Rejections.Message(records[i], p.topic.TopicID, err); message != "" {
+		if message := p.call.id.Rejections.Message(records[i], p.topic.TopicID, err); message != "" {
 			err = fmt.Errorf("%w The broker reported for the record's batch: %s", err, message)
 		}
-		errs[i] = p.explainTopicError(err, *p.topic.Topic, kmsg.ACLOperationWrite)
+		errs[i] = p.call.explainTopicError(err, *p.topic.Topic, kmsg.ACLOperationWrite)
 	}
 	return errs
 }
 
 // sendLarge sends each record in a separate batch, because the topic's max.message.bytes applies to whole batches.
 func (p *producer) sendLarge(ctx context.Context, records []*kgo.Record) []error {
-	size := int32(min(2*p.host.Config.MaxRequestBytes+batchSize, 1<<30))
-	large, err := p.id.NewClient(kgo.ProducerBatchMaxBytes(size), kgo.BrokerMaxWriteBytes(size))
+	size := int32(min(2*p.call.host.Config.MaxRequestBytes+batchSize, 1<<30))
+	large, err := p.call.id.NewClient(kgo.ProducerBatchMaxBytes(size), kgo.BrokerMaxWriteBytes(size))
 	if err != nil {
 		return slices.Repeat([]error{err}, len(records))
 	}

@@ -51,7 +51,7 @@ func (f readFormat) media() string {
 
 // readRequest is one request to the stateless read endpoint.
 type readRequest struct {
-	*call
+	call     *call
 	query    browse.Query
 	format   readFormat
 	renderer renderer
@@ -105,14 +105,15 @@ func (r *readRequest) parse(q *parameters) (err error) {
 	r.format = readFormat(q.choice("format",
 		string(asPage), string(asLines), string(asEvents), string(asExport), string(asCSV)))
 	for _, f := range []readFormat{asLines, asEvents} {
-		if q.Get("format") == "" && strings.Contains(r.r.Header.Get("Accept"), f.media()) {
+		if q.Get("format") == "" && strings.Contains(r.call.r.Header.Get("Accept"), f.media()) {
 			r.format = f
 		}
 	}
 	r.follow = r.format != asPage && q.flag("follow") || r.format == asEvents && q.Get("follow") == ""
 	r.wait = min(time.Duration(q.number("wait", 0))*time.Millisecond, requestTimeout)
 	r.query = browse.Query{
-		Topic: r.r.PathValue("topic"), Cursor: browse.Cursor(cmp.Or(r.r.Header.Get("Last-Event-ID"), q.Get("cursor"))),
+		Topic:  r.call.r.PathValue("topic"),
+		Cursor: browse.Cursor(cmp.Or(r.call.r.Header.Get("Last-Event-ID"), q.Get("cursor"))),
 		Follow: r.follow || r.wait > 0, Limit: q.number("limit", 0),
 		Uncommitted: q.choice("isolation_level", "read_committed", "read_uncommitted") == "read_uncommitted",
 	}
@@ -136,9 +137,9 @@ func (r *readRequest) parse(q *parameters) (err error) {
 		r.query.To = &to
 	}
 	var body struct{ Proto string }
-	if r.r.Method == http.MethodPost {
-		r.r.Body = http.MaxBytesReader(r.w, r.r.Body, maxPlainBody)
-		if err := service.ReadJSON(r.r, &body); err != nil {
+	if r.call.r.Method == http.MethodPost {
+		r.call.r.Body = http.MaxBytesReader(r.call.w, r.call.r.Body, maxPlainBody)
+		if err := service.ReadJSON(r.call.r, &body); err != nil {
 			return err
 		}
 	}
@@ -217,12 +218,12 @@ func (r *readRequest) progress() progress {
 // need not check every write.
 func (r *readRequest) stream() *service.Stream {
 	if r.out == nil {
-		r.w.Header().Set("Content-Type", r.format.media())
-		r.w.Header().Set("Cache-Control", "no-store")
+		r.call.w.Header().Set("Content-Type", r.format.media())
+		r.call.w.Header().Set("Cache-Control", "no-store")
 		if r.format == asLines {
-			r.w.Header().Set("Trailer", "Cursor")
+			r.call.w.Header().Set("Trailer", "Cursor")
 		}
-		r.out = service.NewStream(r.w)
+		r.out = service.NewStream(r.call.w)
 		if r.format == asPage {
 			r.printf(`{"data":[`)
 		}
@@ -260,7 +261,7 @@ func (r *readRequest) record(record []byte) error {
 func (r *readRequest) finish(err error) {
 	p, name := r.progress(), "end"
 	if err != nil {
-		p.Error, name = r.explain(err), "failure"
+		p.Error, name = r.call.explain(err), "failure"
 	}
 	switch r.format {
 	case asPage:
@@ -280,7 +281,7 @@ func (r *readRequest) finish(err error) {
 		if err != nil {
 			r.printf("%s\n", serde.Marshal(p))
 		}
-		r.w.Header().Set("Cursor", string(p.Cursor))
+		r.call.w.Header().Set("Cursor", string(p.Cursor))
 	}
 }
 

@@ -39,7 +39,7 @@ type renderer struct {
 // parseRenderer parses the parameters that select and format records. protoFile may be empty.
 func (r *readRequest) parseRenderer(q *parameters, protoFile string) error {
 	p := &r.renderer
-	p.view = r.view(r.query.Topic)
+	p.view = r.call.view(r.query.Topic)
 	p.style = formatter{maxBytes: cmp.Or(q.number("max_bytes", 0), math.MaxInt), asText: q.flag("text")}
 	p.withDetails = q.flag("details")
 	p.columns = strings.FieldsFunc(q.Get("columns"), func(c rune) bool { return c == ',' })
@@ -66,7 +66,7 @@ func (r *readRequest) parseRenderer(q *parameters, protoFile string) error {
 	}
 	if q.Get("filter") == "" && protoFile == "" {
 		compile()
-	} else if err := r.compute(compile); err != nil {
+	} else if err := r.call.compute(compile); err != nil {
 		return err
 	}
 	p.output = p.view
@@ -97,7 +97,7 @@ func (r *readRequest) render(record *kgo.Record) ([]byte, error) {
 		return nil, nil
 	}
 	if p.filter != nil {
-		if matches, err := p.filter.Matches(r.r.Context(), p.view.Decode(record)); !matches {
+		if matches, err := p.filter.Matches(r.call.r.Context(), p.view.Decode(record)); !matches {
 			return nil, err
 		}
 	}

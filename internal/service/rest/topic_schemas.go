@@ -65,7 +65,7 @@ func (p *producer) applyTopicSchema(r *kgo.Record, part string, stored *serde.St
 		return nil
 	}
 	textSize := len(*serde.Part(r, part))
-	timeoutErr := p.compute(func() { err = p.registry.Apply(found, r, stored) })
+	timeoutErr := p.call.compute(func() { err = p.registry.Apply(found, r, stored) })
 	if errors.Is(err, registryclient.ErrRules) {
 		err = rulesError(part, err)
 	} else if err != nil {

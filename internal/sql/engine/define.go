@@ -27,7 +27,7 @@ const settleTimeout = 10 * time.Second
 
 // proposal is the effect of a statement in one state of the definitions.
 type proposal struct {
-	*call
+	call   *call
 	state  *definitions.State
 	change *planner.Change
 	// topics must be created before the records are written.
@@ -92,7 +92,7 @@ func (c *call) propose(state *definitions.State, statement syntax.Statement) (*p
 // afterwards, because a concurrent statement may be using them.
 func (p *proposal) prepareCluster() error {
 	for _, topic := range p.topics {
-		info, err := p.engine.cluster.createTopic(p.ctx, p.tag(), topic)
+		info, err := p.call.engine.cluster.createTopic(p.call.ctx, p.call.tag(), topic)
 		if err != nil {
 			return err
 		}
@@ -104,22 +104,22 @@ func (p *proposal) prepareCluster() error {
 	if p.change.Source == nil {
 		return nil
 	}
-	return p.planner(p.state).RegisterSchemas(p.ctx, p.change.Source)
+	return p.call.planner(p.state).RegisterSchemas(p.call.ctx, p.change.Source)
 }
 
 // newSource returns the definition of the statement's source, if the user may create or change it.
 func (p *proposal) newSource() (*definitions.Source, error) {
 	source := &definitions.Source{
-		Source: p.change.Source, Owner: p.user.Principal, Statement: p.text, Settings: p.settings.values,
+		Source: p.change.Source, Owner: p.call.user.Principal, Statement: p.call.text, Settings: p.call.settings.values,
 	}
 	switch old := p.state.Sources[source.Name]; {
 	case old == nil:
 		return source, cmp.Or(p.checkDefinitionLimit(), p.checkHiddenTopic(source.Source))
-	case !p.maySeeSource(old):
+	case !p.call.maySeeSource(old):
 		return nil, types.ErrConflict.Errorf("the name %s is taken", source.Name).WithHint("choose another name")
 	default:
 		source.Owner, source.QueryID = old.Owner, old.QueryID
-		return source, p.requireOwner(p.ctx, old.Name, old.Owner)
+		return source, p.call.requireOwner(p.call.ctx, old.Name, old.Owner)
 	}
 }
 
@@ -134,19 +134,20 @@ func (p *proposal) defineSource(statement syntax.Statement) error {
 	}
 	if _, isAlter := statement.(*syntax.AlterSource); isAlter {
 		old := p.state.Sources[source.Name]
-		source.Statement, source.Inputs, source.Settings = old.Statement+"\n"+p.text, old.Inputs, old.Settings
+		source.Statement, source.Inputs, source.Settings = old.Statement+"\n"+p.call.text, old.Inputs, old.Settings
 	}
 	p.records = append(p.records, source.Record())
-	if p.has(p.ctx, topicPermission(kmsg.ACLOperationWrite, source.Topic)) {
-		return p.require(p.ctx, kmsg.ACLOperationWrite, source.Topic) // The user can use the source for INSERT.
+	if p.call.has(p.call.ctx, topicPermission(kmsg.ACLOperationWrite, source.Topic)) {
+		// The user can use the source for INSERT.
+		return p.call.require(p.call.ctx, kmsg.ACLOperationWrite, source.Topic)
 	}
-	return p.require(p.ctx, kmsg.ACLOperationRead, source.Topic)
+	return p.call.require(p.call.ctx, kmsg.ACLOperationRead, source.Topic)
 }
 
 func (p *proposal) checkDefinitionLimit() error {
-	if n, _ := p.state.Owned(p.user.Principal); n >= p.config.Limits.Definitions {
+	if n, _ := p.state.Owned(p.call.user.Principal); n >= p.call.config.Limits.Definitions {
 		return types.ErrLimit.Errorf("%s has reached the limit of %d streams, tables and types",
-			p.user.Principal, p.config.Limits.Definitions).WithHint("drop those that are no longer needed")
+			p.call.user.Principal, p.call.config.Limits.Definitions).WithHint("drop those that are no longer needed")
 	}
 	return nil
 }
@@ -155,8 +156,8 @@ func (p *proposal) checkDefinitionLimit() error {
 // creating one needs no permission. The last definition may exceed the limit.
 func (p *proposal) checkStoredSize() error {
 	const maxTypesSize = 1 << 20
-	ofTypes, size := p.state.OwnedSize(p.user.Principal)
-	kind, limit := "streams, tables and queries", p.config.Limits.Memory/16
+	ofTypes, size := p.state.OwnedSize(p.call.user.Principal)
+	kind, limit := "streams, tables and queries", p.call.config.Limits.Memory/16
 	if p.change.Type != nil {
 		kind, size, limit = "types", ofTypes, maxTypesSize
 	} else if p.change.Source == nil && p.change.Query == nil {
@@ -166,20 +167,20 @@ func (p *proposal) checkStoredSize() error {
 		return nil
 	}
 	return types.ErrLimit.Errorf("%s has reached the limit of %s for the definitions of %s",
-		p.user.Principal, human.Bytes(limit), kind).WithHint("drop those that are no longer needed")
+		p.call.user.Principal, human.Bytes(limit), kind).WithHint("drop those that are no longer needed")
 }
 
 func (p *proposal) dropSource(source *definitions.Source) error {
-	if err := p.requireOwner(p.ctx, source.Name, source.Owner); err != nil {
+	if err := p.call.requireOwner(p.call.ctx, source.Name, source.Owner); err != nil {
 		return err
 	}
 	if dependents := p.state.Dependents(source); len(dependents) > 0 {
 		return types.ErrConflict.Errorf("cannot drop %s, because it is used by %s", source.Name,
-			p.nameQueries(dependents)).WithHint("terminate these queries first, or drop their streams and tables")
+			p.call.nameQueries(dependents)).WithHint("terminate these queries first, or drop their streams and tables")
 	}
 	var topicID *[16]byte
 	if p.change.DeleteTopic {
-		if err := p.require(p.ctx, kmsg.ACLOperationDelete, source.Topic); err != nil {
+		if err := p.call.require(p.call.ctx, kmsg.ACLOperationDelete, source.Topic); err != nil {
 			return err
 		}
 		if err := p.checkDeletionOfForeignTopic(source); err != nil {
@@ -189,7 +190,7 @@ func (p *proposal) dropSource(source *definitions.Source) error {
 			return types.ErrConflict.Errorf("another stream, table or query also uses topic %s", source.Topic).
 				WithHint("drop it first, or leave out DELETE TOPIC")
 		}
-		info, exists, err := p.engine.cluster.describeTopic(p.ctx, source.Topic)
+		info, exists, err := p.call.engine.cluster.describeTopic(p.call.ctx, source.Topic)
 		if err != nil {
 			return err
 		}
@@ -197,7 +198,7 @@ func (p *proposal) dropSource(source *definitions.Source) error {
 			topicID = &info.id
 		}
 	}
-	p.records = p.state.Drop(source, topicID, p.tag())
+	p.records = p.state.Drop(source, topicID, p.call.tag())
 	return nil
 }
 
@@ -217,13 +218,13 @@ func (c *call) nameQueries(queries []*definitions.Query) string {
 
 // deleteSubjects soft-deletes the schemas of a deleted topic, so that a new topic of that name can have other columns.
 func (p *proposal) deleteSubjects(source *catalog.Source) {
-	registry := registryclient.Client{Transport: p.config.Host.Registry(p.user.Principal)}
+	registry := registryclient.Client{Transport: p.call.config.Host.Registry(p.call.user.Principal)}
 	for suffix, f := range map[string]catalog.Format{"-key": source.KeyFormat, "-value": source.ValueFormat} {
 		if features, err := format.FeaturesOf(f.Name); err != nil || !features.HasSchema {
 			continue
 		}
 		subject := source.Topic + suffix
-		err := registry.Do(p.ctx, http.MethodDelete, registryclient.SubjectPath(subject), nil, new([]int))
+		err := registry.Do(p.call.ctx, http.MethodDelete, registryclient.SubjectPath(subject), nil, new([]int))
 		if err != nil && registryclient.StatusOf(err) != http.StatusNotFound {
 			p.change.Warnings = append(p.change.Warnings, fmt.Sprintf("Subject %s was not deleted: %v", subject, err))
 		}

@@ -20,7 +20,7 @@ import (
 // defineQuery proposes a new persistent query, or a new version of one.
 func (p *proposal) defineQuery() (err error) {
 	d := p.change.Query
-	q := &definitions.Query{Owner: p.user.Principal, Target: cmp.Or(p.change.Source, d.Sink).Name}
+	q := &definitions.Query{Owner: p.call.user.Principal, Target: cmp.Or(p.change.Source, d.Sink).Name}
 	q.ID = cmp.Or(strings.ToUpper(d.ID), fmt.Sprintf("%s_%s_%d", d.Kind, identifier(q.Target), p.state.Offset))
 	if d.ID == "" && d.Kind == planner.InsertInto {
 		q.ID = fmt.Sprintf("%s_%d", d.Kind, p.state.Offset)
@@ -50,7 +50,7 @@ func (p *proposal) defineQuery() (err error) {
 	if p.state.Queries[q.ID] != nil {
 		return types.ErrConflict.Errorf("the query ID %s is taken", q.ID).WithHint("choose another QUERY_ID")
 	}
-	if err := p.checkQueryLimit(p.state, q.Owner); err != nil {
+	if err := p.call.checkQueryLimit(p.state, q.Owner); err != nil {
 		return err
 	}
 	p.records = append(p.records, q.Record())
@@ -62,7 +62,7 @@ func (p *proposal) warnOfOldRows(sink *catalog.Source) error {
 	if sink == nil || sink.Kind != catalog.Table || p.change.CreateTopic != nil {
 		return nil
 	}
-	topic, err := scan.Open(p.ctx, p.engine.cluster.client, sink.Topic)
+	topic, err := scan.Open(p.call.ctx, p.call.engine.cluster.client, sink.Topic)
 	if err == nil && slices.ContainsFunc(topic.Partitions, func(r fetch.Range) bool { return r.Start < r.End }) {
 		p.change.Warnings = append(p.change.Warnings, fmt.Sprintf("Topic %s already has records. Scans and other "+
 			"queries see them as rows of the table, but lookups by key do not. To start with an empty table, "+
@@ -86,14 +86,15 @@ func identifier(name string) string {
 // newVersion authorizes the statement's query, and fixes its start offsets. A record that is written after the
 // statement is therefore processed, however late the query starts.
 func (p *proposal) newVersion(queryID string) (definitions.Version, error) {
-	group := fmt.Sprintf("%s%s-%s-%08x", api.InternalPrefix, p.config.ServiceID, identifier(queryID), rand.Uint32())
+	group := fmt.Sprintf("%s%s-%s-%08x",
+		api.InternalPrefix, p.call.config.ServiceID, identifier(queryID), rand.Uint32())
 	v := definitions.Version{
-		Group: group, CreatorKnownAtMs: p.user.KnownAtMs,
-		Creator: p.user.Principal, Statement: p.text, Plan: p.change.Query, Start: definitions.Offsets{},
-		IdleTimeout: p.settings.idleTimeout, CommitInterval: p.settings.commitInterval,
+		Group: group, CreatorKnownAtMs: p.call.user.KnownAtMs,
+		Creator: p.call.user.Principal, Statement: p.call.text, Plan: p.change.Query, Start: definitions.Offsets{},
+		IdleTimeout: p.call.settings.idleTimeout, CommitInterval: p.call.settings.commitInterval,
 		TopicIDs: map[string][16]byte{}, StartEpochs: map[string][]int32{},
 	}
-	if _, err := p.grantVersion(p.ctx, &v); err != nil {
+	if _, err := p.call.grantVersion(p.call.ctx, &v); err != nil {
 		return v, err
 	}
 	if p.state.FormsCycle(&v) {
@@ -104,12 +105,12 @@ func (p *proposal) newVersion(queryID string) (definitions.Version, error) {
 		if v.ReadsAsTable(name) {
 			continue
 		}
-		topic, err := scan.Open(p.ctx, p.engine.cluster.client, name)
+		topic, err := scan.Open(p.call.ctx, p.call.engine.cluster.client, name)
 		if err != nil {
 			return v, err
 		}
 		v.TopicIDs[name] = topic.ID
-		if p.settings.offsetReset != "earliest" {
+		if p.call.settings.offsetReset != "earliest" {
 			v.Start[name], v.StartEpochs[name] = topic.Ends(), topic.LeaderEpochs()
 		}
 	}
@@ -120,7 +121,7 @@ func (p *proposal) addDeadLetterTopic(name string) error {
 	if name == "" {
 		return nil
 	}
-	_, exists, err := userCatalog{p.call, p.state}.Topic(p.ctx, name)
+	_, exists, err := userCatalog{p.call, p.state}.Topic(p.call.ctx, name)
 	if err == nil && !exists {
 		p.topics = append(p.topics, planner.Topic{Name: name, Partitions: -1, Replicas: -1})
 	}
@@ -132,7 +133,7 @@ func (p *proposal) addDeadLetterTopic(name string) error {
 func (p *proposal) inheritReplicas(inputs []string) error {
 	var replicas int16
 	for _, name := range inputs {
-		topic, _, err := p.engine.cluster.describeTopic(p.ctx, name)
+		topic, _, err := p.call.engine.cluster.describeTopic(p.call.ctx, name)
 		if err != nil {
 			return err
 		}
@@ -148,7 +149,7 @@ func (p *proposal) inheritReplicas(inputs []string) error {
 
 // replaceQuery proposes a replacement. The definition of the running version cancels a replacement instead.
 func (p *proposal) replaceQuery(q *definitions.Query, next definitions.Version, sink *definitions.Source) (err error) {
-	if sink.Kind == catalog.Stream || p.settings.offsetReset != "earliest" {
+	if sink.Kind == catalog.Stream || p.call.settings.offsetReset != "earliest" {
 		for _, topic := range q.Current.Inputs() {
 			if slices.Contains(next.Inputs(), topic) && !next.ReadsAsTable(topic) {
 				next.Start[topic], next.StartEpochs[topic] = q.Current.Start[topic], q.Current.StartEpochs[topic]
@@ -161,7 +162,7 @@ func (p *proposal) replaceQuery(q *definitions.Query, next definitions.Version, 
 	switch {
 	case next.IsEquivalent(&q.Current):
 		// The version keeps its creator, who may be a deleted user with the same name.
-		if _, err := p.engine.accessOf(creatorOf(&q.Current)).grantVersion(p.ctx, &q.Current); err != nil {
+		if _, err := p.call.engine.accessOf(creatorOf(&q.Current)).grantVersion(p.call.ctx, &q.Current); err != nil {
 			return err
 		}
 		p.result.Message = fmt.Sprintf("Query %s keeps its current version", q.ID)
@@ -185,7 +186,7 @@ func (p *proposal) replaceQuery(q *definitions.Query, next definitions.Version, 
 	}
 	p.result.Message = "Created a new version of query " + q.ID
 	p.records, err = q.Replace(&definitions.Replacement{
-		Next: next, Source: *sink, Phase: definitions.Preparing, Driver: p.config.Host.Address(),
+		Next: next, Source: *sink, Phase: definitions.Preparing, Driver: p.call.config.Host.Address(),
 	})
 	return err
 }
@@ -208,7 +209,7 @@ func (p *proposal) checkReplacement(q *definitions.Query, next *definitions.Vers
 			if !slices.ContainsFunc(sink.Columns, func(c catalog.Column) bool {
 				return c.Name == column.Name && c.Role == column.Role && c.Type.Equal(column.Type)
 			}) {
-				return reject(fmt.Sprintf("column %s would change for %s", column.Name, p.nameQueries(dependents)))
+				return reject(fmt.Sprintf("column %s would change for %s", column.Name, p.call.nameQueries(dependents)))
 			}
 		}
 	}
@@ -242,13 +243,13 @@ func (p *proposal) checkDeletedInput(old, next *definitions.Version, sink *catal
 		if sink.Kind != catalog.Table || next.ReadsAsTable(name) {
 			continue
 		}
-		topic, err := scan.Open(p.ctx, p.engine.cluster.client, name)
+		topic, err := scan.Open(p.call.ctx, p.call.engine.cluster.client, name)
 		if err != nil {
 			return err
 		}
 		isCut := func(r fetch.Range) bool { return r.Start > next.Start[name][r.Partition] }
 		hasLoss := slices.ContainsFunc(topic.Partitions, isCut) || isRecreated(name, old, next)
-		if hasLoss && p.settings.offsetReset != "earliest" {
+		if hasLoss && p.call.settings.offsetReset != "earliest" {
 			return types.ErrInvalid.Errorf("topic %s no longer has its oldest records, so %s would lose their effect",
 				name, sink.Name).WithHint("to accept that, first run SET 'auto.offset.reset' = 'earliest'")
 		} else if hasLoss {

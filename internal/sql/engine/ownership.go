@@ -29,7 +29,7 @@ func (p *proposal) checkClaimedName(statement syntax.Statement) error {
 	case *syntax.CreateAs:
 		return p.checkExistingSource(s.Name.Name, s.With)
 	case *syntax.CreateType:
-		if t := p.state.Types[s.Name.Name]; t != nil && t.Owner != p.user.Principal {
+		if t := p.state.Types[s.Name.Name]; t != nil && t.Owner != p.call.user.Principal {
 			return errClaimed(t.Name, t.Owner)
 		}
 	}
@@ -38,7 +38,7 @@ func (p *proposal) checkClaimedName(statement syntax.Statement) error {
 
 func (p *proposal) checkExistingSource(name string, with []syntax.Property) error {
 	old := p.state.Sources[name]
-	if old == nil || !p.maySeeSource(old) {
+	if old == nil || !p.call.maySeeSource(old) {
 		return nil // newSource reports that the name is taken.
 	}
 	var topic string
@@ -47,14 +47,14 @@ func (p *proposal) checkExistingSource(name string, with []syntax.Property) erro
 			topic = property.Value.Value
 		}
 	}
-	isSkipped, isForeign := p.change.Source == nil, old.Owner != p.user.Principal
+	isSkipped, isForeign := p.change.Source == nil, old.Owner != p.call.user.Principal
 	switch {
 	case isSkipped && isForeign:
 		return errClaimed(name, old.Owner)
 	case isSkipped && topic != "" && topic != old.Topic:
 		return types.ErrConflict.Errorf("%s already exists with another topic, which is %s", name, old.Topic).
 			WithHint("choose another name, or drop it first")
-	case isForeign && topic == "" && old.Topic != name && p.mayManage(p.ctx, old.Owner):
+	case isForeign && topic == "" && old.Topic != name && p.call.mayManage(p.call.ctx, old.Owner):
 		return types.ErrConflict.Errorf("%s belongs to %s, who has chosen its topic %s", name, old.Owner, old.Topic).
 			WithHint("to write to that topic, name it in WITH (KAFKA_TOPIC='...')")
 	}
@@ -71,7 +71,7 @@ func isNamedAfterTopic(s *catalog.Source) bool { return strings.EqualFold(s.Name
 // checkHiddenTopic rejects a new source whose name is that of another topic, unless the user may write to that topic.
 // Queries that name the topic would get the rows of the source instead; see planner.Planner.Resolve.
 func (p *proposal) checkHiddenTopic(s *catalog.Source) error {
-	topic, err := p.findHiddenTopic(s, p.access)
+	topic, err := p.call.findHiddenTopic(s, p.call.access)
 	if topic == "" {
 		return err
 	}
@@ -117,9 +117,9 @@ func (c *call) findHiddenTopic(s *catalog.Source, owner access) (string, error) 
 // checkDeletionOfForeignTopic rejects DELETE TOPIC if the source's owner has chosen a topic that the owner may not
 // delete, and the statement does not show which topic that is.
 func (p *proposal) checkDeletionOfForeignTopic(s *definitions.Source) error {
-	owner := p.engine.accessOf(api.User{Principal: s.Owner})
-	if s.Owner == p.user.Principal || isNamedAfterTopic(s.Source) ||
-		owner.has(p.ctx, topicPermission(kmsg.ACLOperationDelete, s.Topic)) {
+	owner := p.call.engine.accessOf(api.User{Principal: s.Owner})
+	if s.Owner == p.call.user.Principal || isNamedAfterTopic(s.Source) ||
+		owner.has(p.call.ctx, topicPermission(kmsg.ACLOperationDelete, s.Topic)) {
 		return nil
 	}
 	return types.ErrConflict.Errorf("%s belongs to %s, who may not delete its topic %s", s.Name, s.Owner, s.Topic).

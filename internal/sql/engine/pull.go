@@ -19,7 +19,7 @@ import (
 
 // pullQuery is a planned query that ends.
 type pullQuery struct {
-	*call
+	call    *call
 	state   *definitions.State
 	planner *planner.Planner
 	plan    *batch.Plan
@@ -68,9 +68,10 @@ func (c *call) newPullQuery(state *definitions.State) (q *pullQuery, err error) 
 
 func (q *pullQuery) batchConfig() batch.Config {
 	return batch.Config{
-		Resolve: q.resolve, Extension: pgcatalog.New(q.user.Principal, q.listSources), Now: time.Now(),
-		Parameters: q.request.Parameters, IsPostgreSQL: q.request.IsPostgreSQL, Settings: q.settings.values,
-		TimeZone: q.request.TimeZone,
+		Resolve: q.resolve, Extension: pgcatalog.New(q.call.user.Principal, q.listSources), Now: time.Now(),
+		Parameters: q.call.request.Parameters, IsPostgreSQL: q.call.request.IsPostgreSQL,
+		Settings: q.call.settings.values,
+		TimeZone: q.call.request.TimeZone,
 		Type: func(name string) *types.Type {
 			t, _ := q.planner.Catalog.Type(name)
 			return t
@@ -88,16 +89,16 @@ func (c *call) bindParameters(state *definitions.State, s *syntax.Select) (*synt
 }
 
 func (q *pullQuery) listSources() (sources []*catalog.Source, _ error) {
-	for _, source := range q.visibleSources(q.state) {
+	for _, source := range q.call.visibleSources(q.state) {
 		sources = append(sources, source.Source)
 	}
 	return sources, nil
 }
 
 func (q *pullQuery) resolve(ref *syntax.TableRef) (batch.Relation, error) {
-	source, err := q.planner.Resolve(q.ctx, syntax.Ident{Pos: ref.Pos, Name: q.matchName(q.state, ref.Name)})
+	source, err := q.planner.Resolve(q.call.ctx, syntax.Ident{Pos: ref.Pos, Name: q.call.matchName(q.state, ref.Name)})
 	if err == nil {
-		err = q.granted.addInput(q.ctx, source.Topic)
+		err = q.granted.addInput(q.call.ctx, source.Topic)
 	}
 	if err != nil {
 		return nil, err

@@ -19,7 +19,7 @@ import (
 
 // pushQuery is a query with EMIT, or a PRINT statement.
 type pushQuery struct {
-	*call
+	call        *call
 	header      api.Header
 	sources     []string
 	warnings    []string
@@ -89,39 +89,40 @@ func (c *call) runPush(s *syntax.Select) error {
 }
 
 func (q *pushQuery) run() error {
-	options, err := q.config.Host.ClientOptions()
+	options, err := q.call.config.Host.ClientOptions()
 	if err != nil {
 		return err
 	}
-	options = append(slices.Clip(options), q.config.backgroundWorkFor(q.tag()))
+	options = append(slices.Clip(options), q.call.config.backgroundWorkFor(q.call.tag()))
 	description := api.Query{
-		ID: q.header.QueryID, Kind: api.Push, Statement: q.text, Owner: q.user.Principal, Sources: q.sources,
-		State: api.Running, Nodes: map[string]api.QueryState{q.config.Host.Address(): api.Running},
+		ID: q.header.QueryID, Kind: api.Push, Statement: q.call.text, Owner: q.call.user.Principal, Sources: q.sources,
+		State: api.Running, Nodes: map[string]api.QueryState{q.call.config.Host.Address(): api.Running},
 	}
 	inputs := sorts.SortedKeys(q.granted.masks)
 	description.SourceTopics = inputs
-	if err := q.slot.becomePush(&runningPush{description: description, inputs: inputs, cancel: q.cancel}); err != nil {
+	running := &runningPush{description: description, inputs: inputs, cancel: q.call.cancel}
+	if err := q.call.slot.becomePush(running); err != nil {
 		return err
 	}
-	memory := q.newBudget()
+	memory := q.call.newBudget()
 	defer memory.close()
-	q.rows = rowBuffer{out: q.out, columns: q.header.Columns, budget: memory}
-	return q.whileGranted(q.granted, func() error {
-		return push.Run(q.ctx, q.topology, push.Config{
+	q.rows = rowBuffer{out: q.call.out, columns: q.header.Columns, budget: memory}
+	return q.call.whileGranted(q.granted, func() error {
+		return push.Run(q.call.ctx, q.topology, push.Config{
 			ClientOptions: options, StartAtEnd: q.startAtEnd, IdleTimeout: q.idleTimeout,
-			Upstream: q.engine.upstreamOf(q.access),
+			Upstream: q.call.engine.upstreamOf(q.call.access),
 			OnStart:  q.start, OnLoaded: func() { q.isLoaded = true },
-			Flush: q.flush, Warn: q.out.Warning, Reserve: memory.reserve,
-			OnSkip: q.engine.metrics.countTransientSkip,
+			Flush: q.flush, Warn: q.call.out.Warning, Reserve: memory.reserve,
+			OnSkip: q.call.engine.metrics.countTransientSkip,
 		})
 	})
 }
 
 func (q *pushQuery) start() error {
-	if err := q.warn(q.warnings...); err != nil {
+	if err := q.call.warn(q.warnings...); err != nil {
 		return err
 	}
-	if err := q.out.Header(q.header); err != nil || q.remaining != 0 {
+	if err := q.call.out.Header(q.header); err != nil || q.remaining != 0 {
 		return err
 	}
 	return errQueryEnded
@@ -130,15 +131,15 @@ func (q *pushQuery) start() error {
 // flush sends the rows of a batch of records, and then lets the admission control pause the query.
 func (q *pushQuery) flush() error {
 	err := q.rows.flush()
-	if q.config.Pace != nil {
-		q.config.Pace(q.ctx)
+	if q.call.config.Pace != nil {
+		q.call.config.Pace(q.call.ctx)
 	}
 	return err
 }
 
 // emit sends a row. To end the query, it records the cause and returns the only error that push.Run does not skip.
 func (q *pushQuery) emit(result planner.Row) error {
-	if q.isLoaded && q.ctx.Err() == nil {
+	if q.isLoaded && q.call.ctx.Err() == nil {
 		row := api.Row{Values: result.Values, IsDeletion: result.Deleted}
 		if q.header.IsTable {
 			row.Key = types.AppendBinary(nil, result.Key)
@@ -149,10 +150,10 @@ func (q *pushQuery) emit(result planner.Row) error {
 			err = cmp.Or(q.rows.flush(), errQueryEnded)
 		}
 		if err != nil {
-			q.cancel(err)
+			q.call.cancel(err)
 		}
 	}
-	if q.ctx.Err() != nil {
+	if q.call.ctx.Err() != nil {
 		return types.ErrLimit
 	}
 	return nil
@@ -160,15 +161,16 @@ func (q *pushQuery) emit(result planner.Row) error {
 
 // onError tells the user about the first expression that fails. In the PostgreSQL dialect, it ends the query.
 func (q *pushQuery) onError(cause error) {
-	if q.request.IsPostgreSQL {
-		q.cancel(cmp.Or(q.rows.flush(), cause))
+	if q.call.request.IsPostgreSQL {
+		q.call.cancel(cmp.Or(q.rows.flush(), cause))
 		return
 	}
 	if q.hasWarned {
 		return
 	}
 	q.hasWarned = true
-	if err := q.warn("An expression that fails yields NULL. The first failure is: " + errorText(cause)); err != nil {
-		q.cancel(err)
+	warning := "An expression that fails yields NULL. The first failure is: " + errorText(cause)
+	if err := q.call.warn(warning); err != nil {
+		q.call.cancel(err)
 	}
 }

@@ -100,13 +100,13 @@ func (r *topicRelation) arrange(values []any, timestamp, windowStart, windowEnd 
 
 // Scan implements batch.Relation.
 func (r *topicRelation) Scan(ctx context.Context, yield func([]any) error) error {
-	return r.scan(ctx, r.query.config.Pace, yield)
+	return r.scan(ctx, r.query.call.config.Pace, yield)
 }
 
 // scan reads the topic. pace may be nil.
 func (r *topicRelation) scan(ctx context.Context, pace func(context.Context), yield func([]any) error) error {
 	q, isTable := r.query, r.source.Kind == catalog.Table
-	if isTable && !q.settings.mayScanTables {
+	if isTable && !q.call.settings.mayScanTables {
 		return types.ErrInvalid.Errorf("the query would scan table %s", r.source.Name).
 			WithHint("select rows by key, or run SET '%s' = 'true'", tableScanProperty)
 	}
@@ -115,7 +115,7 @@ func (r *topicRelation) scan(ctx context.Context, pace func(context.Context), yi
 		return err
 	}
 	if r.topic == nil {
-		own, err := q.userCluster()
+		own, err := q.call.userCluster()
 		if err != nil {
 			return err
 		}
@@ -126,7 +126,7 @@ func (r *topicRelation) scan(ctx context.Context, pace func(context.Context), yi
 	var maxKeys int64
 	if isTable {
 		for _, p := range r.topic.Partitions {
-			maxKeys = min(maxKeys+p.End-p.Start, int64(q.engine.maxScanKeys()))
+			maxKeys = min(maxKeys+p.End-p.Start, int64(q.call.engine.maxScanKeys()))
 		}
 	}
 	memory := scanMemory + maxKeys*scan.KeyMemory
@@ -134,7 +134,7 @@ func (r *topicRelation) scan(ctx context.Context, pace func(context.Context), yi
 		return err
 	}
 	defer q.budget.Release(memory)
-	q.engine.metrics.scans.Inc()
+	q.call.engine.metrics.scans.Inc()
 	r.skipped, r.topic.Pace = map[task.DropReason]int64{}, pace
 	if isTable {
 		r.topic.OnNullKey = func() { r.countSkip(task.NullKey) }
@@ -147,7 +147,7 @@ func (r *topicRelation) scan(ctx context.Context, pace func(context.Context), yi
 
 func (r *topicRelation) countSkip(reason task.DropReason) {
 	r.skipped[reason]++
-	r.query.engine.metrics.countTransientSkip(reason)
+	r.query.call.engine.metrics.countTransientSkip(reason)
 }
 
 // warnOfSkips reports the counts of a scan. It leaves out a single undecodable record, which decodeTo has reported.
@@ -167,7 +167,7 @@ func (r *topicRelation) warnOfSkips() error {
 	if count := r.skipped[task.NullKey]; count > 0 {
 		add(count, "with a null key")
 	}
-	return r.query.warn(warnings...)
+	return r.query.call.warn(warnings...)
 }
 
 // warningOfForeignRows adds a warning to visit if a query writes the table. A query writes only in transactions.
@@ -179,7 +179,7 @@ func (r *topicRelation) warningOfForeignRows(visit func(*kgo.Record) error) func
 	return func(record *kgo.Record) error {
 		if !r.hasForeignRows && !record.Attrs.IsTransactional() {
 			r.hasForeignRows = true
-			if err := r.query.warn(fmt.Sprintf("Query %s has not written the row at offset %d of %s-%d. "+
+			if err := r.query.call.warn(fmt.Sprintf("Query %s has not written the row at offset %d of %s-%d. "+
 				"A scan returns such rows, but a lookup by key does not.",
 				writer.ID, record.Offset, record.Topic, record.Partition)); err != nil {
 				return err
@@ -207,7 +207,7 @@ func (r *topicRelation) scanStream(ctx context.Context, visit func(*kgo.Record) 
 	if deleted == 0 {
 		return err
 	}
-	return cmp.Or(r.query.warn(fmt.Sprintf("The result lacks %s of topic %s, which were deleted during the scan.",
+	return cmp.Or(r.query.call.warn(fmt.Sprintf("The result lacks %s of topic %s, which were deleted during the scan.",
 		human.Count(deleted, "offset"), r.source.Topic)), err)
 }
 
@@ -227,7 +227,7 @@ func (r *topicRelation) decodeTo(yield func([]any) error) (func(*kgo.Record) err
 			if r.hasWarned || r.skipped[task.Undecodable] > 1 {
 				return nil
 			}
-			return q.warn(fmt.Sprintf("Undecodable records are skipped. The first is at offset %d of %s-%d: %v",
+			return q.call.warn(fmt.Sprintf("Undecodable records are skipped. The first is at offset %d of %s-%d: %v",
 				record.Offset, record.Topic, record.Partition, err))
 		case !meta.HasValue:
 			return nil
@@ -253,7 +253,7 @@ func (r *topicRelation) withState() *stateRelation {
 	if writer == nil || len(q.granted.maskOf(r.source.Topic)) > 0 {
 		return nil
 	}
-	state := q.engine.jobs.state(writer.Current.Group)
+	state := q.call.engine.jobs.state(writer.Current.Group)
 	if state == nil {
 		return nil
 	}
@@ -273,7 +273,7 @@ func (r *stateRelation) Lookup(ctx context.Context, key []any, yield func([]any)
 		if err == nil {
 			return nil
 		}
-		if !r.query.settings.mayScanTables {
+		if !r.query.call.settings.mayScanTables {
 			// The cause can quote a row of a source that the user may not read.
 			return types.ErrUnavailable.Errorf("the state of table %s is unavailable", r.source.Name).
 				WithHint("try again; SHOW QUERIES shows whether its query is failing")
@@ -294,7 +294,7 @@ func (r *stateRelation) lookUpState(ctx context.Context, key []any) ([]planner.S
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	entries, err := r.query.engine.jobs.runner.Load().Lookup(ctx, r.group, r.state.Store, encoded)
+	entries, err := r.query.call.engine.jobs.runner.Load().Lookup(ctx, r.group, r.state.Store, encoded)
 	if err != nil {
 		return nil, err
 	}

@@ -30,8 +30,8 @@ func (q *pullQuery) whyStale(source *definitions.Source) string {
 	// The query of a source table writes no topic, and only lookups use its state. They wait while it starts, and scan
 	// the topic while it is paused.
 	if own := q.state.Queries[source.QueryID]; own != nil && own.Current.Plan.Sink == nil {
-		if state, _ := q.recentState(own); state == api.Failing {
-			return q.whyNotRunning(own)
+		if state, _ := q.call.recentState(own); state == api.Failing {
+			return q.call.whyNotRunning(own)
 		}
 	}
 	topics := []string{source.Topic}
@@ -43,7 +43,7 @@ func (q *pullQuery) whyStale(source *definitions.Source) string {
 			}
 		}
 		for _, writer := range writers {
-			if reason := q.whyNotRunning(writer); reason != "" {
+			if reason := q.call.whyNotRunning(writer); reason != "" {
 				return reason
 			}
 			for _, input := range writer.Current.Inputs() {
@@ -71,7 +71,7 @@ func (q *pullQuery) whyAbandoned(topic string, reader *definitions.Source) strin
 	switch {
 	case len(names) == 0:
 		return ""
-	case !q.mayDescribe(q.ctx, topic):
+	case !q.call.mayDescribe(q.call.ctx, topic):
 		return "an earlier query has been terminated"
 	}
 	return "the query of " + slices.Min(names) + " has been terminated"

@@ -24,7 +24,11 @@ const (
 // shape, with numbered placeholders for the terminals. For each statement, it fills in the real terminals and builds a
 // new syntax tree. It therefore stores no literal, and nothing that depends on the user or on the definitions.
 type Cache struct {
-	templates *lru.Cache[string, *statementRule]
+	templates interface {
+		Get(shape string) (*statementRule, bool)
+		Add(shape string, rules *statementRule) (evicted bool)
+		Len() int
+	}
 }
 
 // NewCache returns an empty cache.

@@ -76,8 +76,15 @@ type Store struct {
 
 	changes map[string]*change
 	// sorted also holds the changes, from the first Scan on. Most stores are never scanned, and save its cost.
-	sorted *btreemap.BTreeMap[string, *change]
+	sorted sortedChanges
 	size   int64
+}
+
+// sortedChanges has the methods of a B-tree that a Store needs.
+type sortedChanges interface {
+	ReplaceOrInsert(key string, c *change) (oldKey string, old *change, replaced bool)
+	Ascend(from btreemap.LowerBound[string], to btreemap.UpperBound[string]) iter.Seq2[string, *change]
+	Clear(addNodesToFreeList bool)
 }
 
 // change is an uncommitted write. Its value is nil for a deletion.

@@ -20,7 +20,7 @@ func (a *windowAggregator) stageSlidingWindows(r Record) error {
 	if a.isLate {
 		return nil
 	}
-	s := slidingUpdate{windowAggregator: a, record: r, windows: a.store.scan(a.key, t-2*a.size, t+1)}
+	s := slidingUpdate{aggregator: a, record: r, windows: a.store.scan(a.key, t-2*a.size, t+1)}
 	if t < a.size {
 		s.stageEarly()
 	} else {
@@ -31,8 +31,8 @@ func (a *windowAggregator) stageSlidingWindows(r Record) error {
 
 // slidingUpdate stages the changes for one record. After an error, its methods do nothing.
 type slidingUpdate struct {
-	*windowAggregator
-	record Record
+	aggregator *windowAggregator
+	record     Record
 	// windows holds the stored windows around the record in ascending order, as they were before the record.
 	windows []windowEntry
 	err     error
@@ -40,7 +40,7 @@ type slidingUpdate struct {
 
 func (s *slidingUpdate) stageRegular() {
 	t := s.record.Timestamp
-	leftStart := t - s.size
+	leftStart := t - s.aggregator.size
 	// latest is the last window that contains t, and earlier is the last window that ends before t.
 	var latest, earlier windowEntry
 	for _, w := range slices.Backward(s.windows) {
@@ -103,14 +103,14 @@ func (s *slidingUpdate) find(start int64) windowEntry {
 
 func (s *slidingUpdate) addTo(w windowEntry) {
 	if s.err == nil {
-		s.err = s.stageAdd(s.record, w, w.data != nil)
+		s.err = s.aggregator.stageAdd(s.record, w, w.data != nil)
 	}
 }
 
 // create stages a window that holds the record in addition to the aggregate in data, unless the window is stored.
 func (s *slidingUpdate) create(start int64, data []byte) {
 	if s.err == nil && s.find(start).data == nil {
-		s.err = s.stageAdd(s.record, windowEntry{slot{time: start}, data}, false)
+		s.err = s.aggregator.stageAdd(s.record, windowEntry{slot{time: start}, data}, false)
 	}
 }
 
@@ -121,8 +121,8 @@ func (s *slidingUpdate) createRight(latest windowEntry) {
 		return
 	}
 	var value stamped
-	value, s.err = s.store.decodeStamped(latest.data)
+	value, s.err = s.aggregator.store.decodeStamped(latest.data)
 	if s.err == nil {
-		s.err = s.stage(right.slot, value, false)
+		s.err = s.aggregator.stage(right.slot, value, false)
 	}
 }

@@ -39,7 +39,7 @@ func (h *Handlers) FindCoordinator(
 	ctx context.Context, rc *request.Context, req *kmsg.FindCoordinatorRequest,
 ) (*kmsg.FindCoordinatorResponse, error) {
 	resp := req.ResponseKind().(*kmsg.FindCoordinatorResponse)
-	f := coordinatorFinder{Handlers: h, rc: rc, keyType: req.CoordinatorType}
+	f := coordinatorFinder{handlers: h, rc: rc, keyType: req.CoordinatorType}
 	if req.Version < 4 {
 		n, err := f.coordinator(ctx, req.CoordinatorKey)
 		resp.NodeID = n.id
@@ -80,10 +80,10 @@ func (h *Handlers) unsupportedTypeMessage(keyType int8) string {
 
 // coordinatorFinder looks up the coordinators for one FindCoordinator request.
 type coordinatorFinder struct {
-	*Handlers
-	rc      *request.Context
-	keyType int8
-	image   *metadata.Image
+	handlers *Handlers
+	rc       *request.Context
+	keyType  int8
+	image    *metadata.Image
 	// topic is the internal topic for the requested coordinator type, such as __consumer_offsets. topicErr is set
 	// instead if that topic is unavailable. Both are nil until findTopic has run.
 	topic    *metadata.Topic
@@ -95,14 +95,14 @@ func (f *coordinatorFinder) coordinator(ctx context.Context, key string) (node, 
 	if err := authorizeKey(f.rc, f.keyType, key); err != nil {
 		return noNode, err
 	}
-	if reason := f.unsupportedTypeMessage(f.keyType); reason != "" {
+	if reason := f.handlers.unsupportedTypeMessage(f.keyType); reason != "" {
 		return noNode, kafka.Errorf(kerr.InvalidRequest, "%s", reason)
 	}
 	if f.keyType == ShareKey && (f.rc.Version < 6 || !isValidShareKey(key)) {
 		return noNode, kerr.InvalidRequest
 	}
 	if f.topic == nil && f.topicErr == nil {
-		f.findTopic(ctx, f.CoordinatorTopics[f.keyType])
+		f.findTopic(ctx, f.handlers.CoordinatorTopics[f.keyType])
 	}
 	if f.topicErr != nil {
 		return noNode, f.topicErr
@@ -127,21 +127,22 @@ func (f *coordinatorFinder) coordinator(ctx context.Context, key string) (node, 
 // Differs from Kafka: FindCoordinator waits until the coordinator's internal topic is created, so the client need not
 // retry. If creation fails, the response includes the reason.
 func (f *coordinatorFinder) findTopic(ctx context.Context, name string) {
-	f.image = f.Image()
+	f.image = f.handlers.Image()
 	f.topic = f.image.Topic(name)
 	if f.topic != nil {
 		return
 	}
 	var err error
-	f.rc.Wait(func() { err = f.CreateInternalTopic(ctx, name) })
-	f.image = f.Image()
+	f.rc.Wait(func() { err = f.handlers.CreateInternalTopic(ctx, name) })
+	f.image = f.handlers.Image()
 	f.topic = f.image.Topic(name)
 	if f.topic != nil {
 		return
 	}
 	f.topicErr = kerr.CoordinatorNotAvailable
 	if err != nil && ctx.Err() == nil {
-		f.Logger.Warn("Cannot create an internal topic; its coordinators are unavailable", "topic", name, "error", err,
+		f.handlers.Logger.Warn("Cannot create an internal topic; its coordinators are unavailable", "topic", name,
+			"error", err,
 			"hint", "fix the reported error; creation is retried on the next FindCoordinator request")
 		if reason := protocol.Message(err); reason != nil {
 			f.topicErr = kafka.Errorf(kerr.CoordinatorNotAvailable, "The internal topic %s could not be created: %s",

@@ -110,7 +110,7 @@ type partition struct {
 }
 
 type run struct {
-	*segment.Segment
+	segment           *segment.Segment
 	createdAt, usedAt time.Time
 	isInMemory        bool
 }
@@ -195,8 +195,8 @@ func (p *partition) lock() {
 
 // findLocked returns the index of the first run that ends after an offset, and whether that run contains the offset.
 func (p *partition) findLocked(offset kafka.Offset) (int, bool) {
-	i := sort.Search(len(p.runs), func(i int) bool { return p.runs[i].NextOffset() > offset })
-	return i, i < len(p.runs) && p.runs[i].BaseOffset() <= offset
+	i := sort.Search(len(p.runs), func(i int) bool { return p.runs[i].segment.NextOffset() > offset })
+	return i, i < len(p.runs) && p.runs[i].segment.BaseOffset() <= offset
 }
 
 func (p *partition) isLeader() bool {
@@ -220,10 +220,10 @@ func (p *partition) add(generation storage.Generation, batches []record.Batch) e
 		} else if err := p.insertRunLocked(i, b.BaseOffset()); err != nil {
 			return err
 		}
-		r, before := p.runs[i], p.runs[i].Size()
+		r, before := p.runs[i], p.runs[i].segment.Size()
 		r.usedAt = now
-		err := r.Append(b, runLimits)
-		p.c.size.Add(r.Size() - before)
+		err := r.segment.Append(b, runLimits)
+		p.c.size.Add(r.segment.Size() - before)
 		if err != nil {
 			p.removeLocked(func(other *run) bool { return other == r })
 			return err
@@ -233,8 +233,9 @@ func (p *partition) add(generation storage.Generation, batches []record.Batch) e
 }
 
 func (c *Cache) canExtend(r *run, b record.Batch, isLeader bool) bool {
-	return r.NextOffset() == b.BaseOffset() && r.CanHoldOffset(b.LastOffset()) && r.isInMemory == c.avoidsDisk() &&
-		r.Size() < min(maxRunBytes, c.limit.Load()/16) && (isLeader || time.Since(r.createdAt) < followerTTL)
+	return r.segment.NextOffset() == b.BaseOffset() && r.segment.CanHoldOffset(b.LastOffset()) &&
+		r.isInMemory == c.avoidsDisk() &&
+		r.segment.Size() < min(maxRunBytes, c.limit.Load()/16) && (isLeader || time.Since(r.createdAt) < followerTTL)
 }
 
 func (p *partition) insertRunLocked(i int, base kafka.Offset) error {
@@ -248,7 +249,7 @@ func (p *partition) insertRunLocked(i int, base kafka.Offset) error {
 		return err
 	}
 	file := segment.NewTemporary(dir, fmt.Sprint(c.runs.Add(1), "-"), base)
-	p.runs = slices.Insert(p.runs, i, &run{Segment: file, createdAt: time.Now(), isInMemory: isInMemory})
+	p.runs = slices.Insert(p.runs, i, &run{segment: file, createdAt: time.Now(), isInMemory: isInMemory})
 	c.size.Add(runOverhead)
 	return nil
 }
@@ -264,8 +265,8 @@ func (p *partition) removeLocked(isUnwanted func(*run) bool) {
 		if !isUnwanted(r) {
 			return false
 		}
-		p.c.size.Add(-r.Size() - runOverhead)
-		_ = r.Remove() // The whole directory is removed at the next start.
+		p.c.size.Add(-r.segment.Size() - runOverhead)
+		_ = r.segment.Remove() // The whole directory is removed at the next start.
 		return true
 	})
 }
@@ -289,7 +290,9 @@ func (p *partition) trim() {
 		return
 	}
 	start, isLeader := log.LocalLogStartOffset(), p.isLeader()
-	p.remove(func(r *run) bool { return r.NextOffset() <= start || !isLeader && time.Since(r.usedAt) > followerTTL })
+	p.remove(func(r *run) bool {
+		return r.segment.NextOffset() <= start || !isLeader && time.Since(r.usedAt) > followerTTL
+	})
 }
 
 // updateLimit shrinks the cache when the disk fills up, because the logs need the space more.

@@ -122,7 +122,7 @@ func (p *partition) nextPrefetch() (kafka.Offset, bool) {
 	log := p.replica.Log()
 	p.lock()
 	for i, ok := p.findLocked(p.prefetched); ok; i, ok = p.findLocked(p.prefetched) {
-		p.prefetched = p.runs[i].NextOffset()
+		p.prefetched = p.runs[i].segment.NextOffset()
 	}
 	from := p.prefetched
 	p.mu.Unlock()

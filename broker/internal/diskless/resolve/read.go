@@ -51,8 +51,9 @@ func (c *Cache) Read(r *replica.Replica, q replica.RemoteRead) (storage.Slice, e
 		p.startFillLocked(q.From, q.Reader)
 		return slice, replica.ErrRemotePending
 	}
-	next := run.NextOffset()
-	if _, isCached := p.findLocked(next); !isCached && next < q.UpTo && run.Size()-slice.Position <= maxChunkBytes {
+	next := run.segment.NextOffset()
+	if _, isCached := p.findLocked(next); !isCached && next < q.UpTo &&
+		run.segment.Size()-slice.Position <= maxChunkBytes {
 		p.startFillLocked(next, q.Reader)
 		if slice.Size < q.MaxBytes {
 			slice.UpperBound = q.UpTo // The fill will extend the result, so a fetch may keep waiting for its minimum.
@@ -68,7 +69,7 @@ func (p *partition) readLocked(q replica.RemoteRead) (storage.Slice, *run) {
 		return storage.Slice{}, nil
 	}
 	r := p.runs[i]
-	slice, found, err := r.Read(q.From, q.MaxBytes, q.UpTo, q.MinOne)
+	slice, found, err := r.segment.Read(q.From, q.MaxBytes, q.UpTo, q.MinOne)
 	if err != nil || !found {
 		p.removeLocked(func(other *run) bool { return other == r })
 		return storage.Slice{}, nil
@@ -114,7 +115,7 @@ func (p *partition) readUncached(from kafka.Offset) chunk {
 	p.lock()
 	generation, upTo := p.generation, p.replica.Log().HighWatermark()
 	if i, _ := p.findLocked(from); i < len(p.runs) {
-		upTo = min(upTo, p.runs[i].BaseOffset())
+		upTo = min(upTo, p.runs[i].segment.BaseOffset())
 	}
 	p.mu.Unlock()
 	ch := readChunk(p.replica.Log(), from, upTo, int(min(maxChunkBytes, p.c.limit.Load()/16)))

@@ -37,7 +37,7 @@ type step struct {
 
 // planner holds the state of one call of makePlan.
 type planner struct {
-	*Balancer
+	balancer  *Balancer
 	placement *placement.Plan
 	result    plan
 	// draining holds the reason for each broker that must lose all its replicas.
@@ -47,7 +47,7 @@ type planner struct {
 // makePlan returns the moves that the cluster needs in the given mode, including those that must wait at present. It
 // does not change the Balancer.
 func (b *Balancer) makePlan(now time.Time, mode string) plan {
-	p := &planner{Balancer: b, draining: map[kafka.NodeID]metadata.MoveReason{}}
+	p := &planner{balancer: b, draining: map[kafka.NodeID]metadata.MoveReason{}}
 	on := mode != config.BalancerOff
 	hasWork := mode == config.BalancerContinuous ||
 		on && (b.index.rackViolations > 0 || len(b.image.BrokersAwaitingShare()) > 0)
@@ -87,8 +87,8 @@ func (b *Balancer) makePlan(now time.Time, mode string) plan {
 
 // cluster returns the input for package placement. A partition that is being reassigned has its target replicas.
 func (p *planner) cluster() placement.Cluster {
-	c := placement.Cluster{Partitions: make([]placement.Partition, 0, p.image.NumPartitions())}
-	for _, v := range p.brokers {
+	c := placement.Cluster{Partitions: make([]placement.Partition, 0, p.balancer.image.NumPartitions())}
+	for _, v := range p.balancer.brokers {
 		c.Brokers = append(c.Brokers, placement.Broker{
 			ID:       int32(v.id),
 			Rack:     v.rack,
@@ -96,12 +96,12 @@ func (p *planner) cluster() placement.Cluster {
 			Draining: p.draining[v.id] != metadata.NoMoveReason,
 		})
 	}
-	for topic := range p.image.Topics() {
-		pinned := p.isExcluded(topic.Name) || p.options.IsPinned(topic)
+	for topic := range p.balancer.image.Topics() {
+		pinned := p.balancer.isExcluded(topic.Name) || p.balancer.options.IsPinned(topic)
 		for id, partition := range topic.Partitions() {
 			key := partitionKey{topic.ID, id}
-			_, resting := p.restingUntil[key]
-			load := p.loads.of(key)
+			_, resting := p.balancer.restingUntil[key]
+			load := p.balancer.loads.of(key)
 			c.Partitions = append(c.Partitions, placement.Partition{
 				Topic:    topic.Name,
 				ID:       id,
@@ -147,7 +147,7 @@ func (b *Balancer) isExcluded(topic string) bool {
 // limitDisks keeps the following steps from filling a disk beyond the given percentage.
 func (p *planner) limitDisks(percent int) {
 	for _, id := range p.placement.Eligible() {
-		if room, known := p.room(kafka.NodeID(id), percent); known {
+		if room, known := p.balancer.room(kafka.NodeID(id), percent); known {
 			p.placement.LimitBytes(id, room)
 		}
 	}
@@ -158,14 +158,14 @@ func (p *planner) add(reason metadata.MoveReason, changes []placement.Change) {
 	p.result.queue = slices.Grow(p.result.queue, len(changes))
 	for _, change := range changes {
 		s := step{
-			key:    partitionKey{p.image.Topic(change.Topic).ID, change.ID},
+			key:    partitionKey{p.balancer.image.Topic(change.Topic).ID, change.ID},
 			reason: reason,
 			from:   change.From,
 			to:     change.To,
 			target: kafka.NoNode,
 		}
 		if added := change.Added(); len(added) > 0 {
-			s.target, s.bytes = kafka.NodeID(added[0]), p.loads.of(s.key).size
+			s.target, s.bytes = kafka.NodeID(added[0]), p.balancer.loads.of(s.key).size
 		}
 		p.result.queue = append(p.result.queue, s)
 		p.result.queuedBytes += s.bytes
@@ -175,7 +175,7 @@ func (p *planner) add(reason metadata.MoveReason, changes []placement.Change) {
 // evacuate moves all replicas off the brokers that are drained for the given reason.
 func (p *planner) evacuate(reason metadata.MoveReason) {
 	var brokers []int32
-	for _, v := range p.brokers {
+	for _, v := range p.balancer.brokers {
 		if p.draining[v.id] == reason {
 			brokers = append(brokers, int32(v.id))
 		}
@@ -195,8 +195,8 @@ func (p *planner) evacuate(reason metadata.MoveReason) {
 }
 
 func (p *planner) relieveDisks() {
-	for _, v := range p.brokers {
-		for _, d := range p.brokerState(v.id).disks {
+	for _, v := range p.balancer.brokers {
+		for _, d := range p.balancer.brokerState(v.id).disks {
 			if v.full && !v.decommissioning && d.full {
 				p.relieveDisk(v.id, d)
 			}
@@ -207,26 +207,27 @@ func (p *planner) relieveDisks() {
 // relieveDisk moves the largest replicas off a full disk until it is reliefMargin below the limit.
 func (p *planner) relieveDisk(id kafka.NodeID, d disk) {
 	isOnDisk := func(topic string, partition int32) bool {
-		if len(p.index.brokers[id].Directories) < 2 {
+		if len(p.balancer.index.brokers[id].Directories) < 2 {
 			return true
 		}
-		dir, _ := p.image.Topic(topic).Partition(partition).Directory(id)
+		dir, _ := p.balancer.image.Topic(topic).Partition(partition).Directory(id)
 		return dir == d.ID
 	}
-	excess := d.excess(p.settings.DiskMaxPercent - reliefMargin)
-	for key, partition := range p.index.moving {
-		if slices.Contains(partition.RemovingReplicas, id) && isOnDisk(p.image.TopicByID(key.topicID).Name, key.id) {
-			excess -= p.loads.of(key).size
+	excess := d.excess(p.balancer.settings.DiskMaxPercent - reliefMargin)
+	for key, partition := range p.balancer.index.moving {
+		if slices.Contains(partition.RemovingReplicas, id) &&
+			isOnDisk(p.balancer.image.TopicByID(key.topicID).Name, key.id) {
+			excess -= p.balancer.loads.of(key).size
 		}
 	}
 	// A target must have clearly more free space. This rules out brokers that share the file system, where a copy would
 	// only use up the last free space.
 	targets := slices.DeleteFunc(slices.Clone(p.placement.Eligible()), func(target int32) bool {
-		free, known := p.room(kafka.NodeID(target), 100)
+		free, known := p.balancer.room(kafka.NodeID(target), 100)
 		return !known || free <= d.FreeBytes+d.FreeBytes/4
 	})
 	steps, left := p.placement.Shed(int32(id), excess, targets, func(candidate *placement.Partition) bool {
-		return !p.isExcluded(candidate.Topic) && isOnDisk(candidate.Topic, candidate.ID)
+		return !p.balancer.isExcluded(candidate.Topic) && isOnDisk(candidate.Topic, candidate.ID)
 	})
 	p.add(metadata.MoveFullDisk, steps)
 	if left > 0 && len(steps) == 0 {
@@ -238,7 +239,7 @@ func (p *planner) relieveDisk(id kafka.NodeID, d disk) {
 // preferred leaders. It returns false if no eligible broker awaits its share.
 func (p *planner) fillNewBrokers() bool {
 	eligible := p.placement.Eligible()
-	targets := slices.DeleteFunc(convert[int32](p.image.BrokersAwaitingShare()), func(id int32) bool {
+	targets := slices.DeleteFunc(convert[int32](p.balancer.image.BrokersAwaitingShare()), func(id int32) bool {
 		return !slices.Contains(eligible, id)
 	})
 	if len(targets) == 0 {
@@ -250,21 +251,21 @@ func (p *planner) fillNewBrokers() bool {
 	}
 	if !p.hasMoves() {
 		p.result.filled = slices.DeleteFunc(targets, func(id int32) bool {
-			return !p.brokerState(kafka.NodeID(id)).unreadySince.IsZero()
+			return !p.balancer.brokerState(kafka.NodeID(id)).unreadySince.IsZero()
 		})
 	}
 	return true
 }
 
 // hasMoves reports whether any move is planned or in progress.
-func (p *planner) hasMoves() bool { return len(p.result.queue) > 0 || len(p.index.moving) > 0 }
+func (p *planner) hasMoves() bool { return len(p.result.queue) > 0 || len(p.balancer.index.moving) > 0 }
 
 // balanceLoad plans the moves of the continuous mode.
 func (p *planner) balanceLoad(now time.Time) {
-	p.add(metadata.MoveReplicaCount, p.placement.SpreadTopics(float64(p.settings.TolerancePercent)/100))
+	p.add(metadata.MoveReplicaCount, p.placement.SpreadTopics(float64(p.balancer.settings.TolerancePercent)/100))
 	p.add(metadata.MoveSize, p.placement.SpreadSize(p.tolerance(metadata.MoveSize)))
 	// A copy can change the preferred leader, so the leaders come last.
-	if !p.hasMoves() && p.hasTrafficHistory(now) {
+	if !p.hasMoves() && p.balancer.hasTrafficHistory(now) {
 		p.add(metadata.MoveTraffic, p.placement.SpreadTraffic(p.tolerance(metadata.MoveTraffic)))
 	}
 }
@@ -272,8 +273,8 @@ func (p *planner) balanceLoad(now time.Time) {
 // tolerance returns the tolerance for a goal. If the previous plan has steps left for that goal, the new plan continues
 // their work even though the imbalance is no longer large enough to start.
 func (p *planner) tolerance(reason metadata.MoveReason) placement.Tolerance {
-	start := float64(p.settings.TolerancePercent) / 100
-	if slices.ContainsFunc(p.plan.queue, func(s step) bool { return s.reason == reason }) {
+	start := float64(p.balancer.settings.TolerancePercent) / 100
+	if slices.ContainsFunc(p.balancer.plan.queue, func(s step) bool { return s.reason == reason }) {
 		return placement.Tolerance{Start: start / 2, Stop: start / 2}
 	}
 	return placement.Tolerance{Start: start, Stop: start / 2}

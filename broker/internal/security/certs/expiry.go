@@ -30,7 +30,7 @@ type Certificate struct {
 // Certificates returns the certificates in the stores of all listeners. See CertificatesOf.
 func (k *Keyring) Certificates() (all []Certificate) {
 	for _, l := range k.all() {
-		all = append(all, CertificatesOf(l.name, l.loaded.Load().Context)...)
+		all = append(all, CertificatesOf(l.name, l.loaded.Load().context)...)
 	}
 	return all
 }

@@ -59,8 +59,8 @@ type listener struct {
 }
 
 type loadedStores struct {
-	*ssl.Context
-	keys map[string]string
+	context *ssl.Context
+	keys    map[string]string
 }
 
 // Open loads the stores of all TLS listeners. It reads no files if the node does not use TLS.
@@ -156,7 +156,7 @@ func (k *Keyring) warnAboutConfig(l *listener, b *config.Broker) {
 		if a.Name != l.name || !l.served || l.static[identification] == "" {
 			continue
 		}
-		if err := ssl.CheckHost(now.KeyStoreCertificates()[0], a.Host); err != nil {
+		if err := ssl.CheckHost(now.context.KeyStoreCertificates()[0], a.Host); err != nil {
 			k.logger.Warn("The certificate does not match the advertised host; clients will reject it",
 				"listener", l.name, "error", err,
 				"hint", "issue a certificate for "+a.Host+", or change advertised.listeners")
@@ -170,7 +170,7 @@ const identification = "ssl.endpoint.identification.algorithm"
 // not use TLS.
 func (k *Keyring) Context(name string) func() *ssl.Context {
 	if l := k.find(name); l != nil {
-		return func() *ssl.Context { return l.loaded.Load().Context }
+		return func() *ssl.Context { return l.loaded.Load().context }
 	}
 	return nil
 }
@@ -219,7 +219,7 @@ func (k *Keyring) dialer(name string, plain Dial, as func(*ssl.Context) *ssl.Con
 		}
 		// Ignore the error, because the address was just dialed successfully and is therefore valid.
 		host, _, _ := net.SplitHostPort(address)
-		conn := tls.Client(readAhead{raw, bufio.NewReaderSize(raw, readAheadBytes)}, of(as(now.Context), host))
+		conn := tls.Client(readAhead{raw, bufio.NewReaderSize(raw, readAheadBytes)}, of(as(now.context), host))
 		if err := conn.HandshakeContext(ctx); err != nil {
 			_ = raw.Close()
 			switch {
@@ -344,13 +344,13 @@ func (k *Keyring) refreshLocked(l *listener) {
 		// Load the new key store and trust store without checking that they are compatible with the current ones. That
 		// check already ran when the dynamic config was altered.
 		load = l.load
-	case !now.IsStale():
+	case !now.context.IsStale():
 		l.lastError = ""
 		return
 	}
 	next, err := load(l.configs)
 	if err == nil {
-		if !l.loaded.Swap(next).HasSameTrustStore(next.Context) {
+		if !l.loaded.Swap(next).context.HasSameTrustStore(next.context) {
 			l.trustChanged.Store(true)
 			k.wake()
 		}
@@ -403,7 +403,7 @@ func (l *listener) loadReplacement(keys map[string]string) (*loadedStores, error
 		Name:             strings.EqualFold(keys["ssl.allow.dn.changes"], "true"),
 		AlternativeNames: strings.EqualFold(keys["ssl.allow.san.changes"], "true"),
 	}
-	if err = now.CheckRenewal(next.Context, allowed, time.Now()); err == nil && l.checkMutualTrust(now) == nil {
+	if err = now.context.CheckRenewal(next.context, allowed, time.Now()); err == nil && l.checkMutualTrust(now) == nil {
 		err = l.checkMutualTrust(next)
 	}
 	return next, err
@@ -411,7 +411,7 @@ func (l *listener) loadReplacement(keys map[string]string) (*loadedStores, error
 
 func (l *listener) checkMutualTrust(c *loadedStores) error {
 	if l.served && l.dialed {
-		return c.CheckMutual()
+		return c.context.CheckMutual()
 	}
 	return nil
 }

@@ -52,8 +52,8 @@ func (s *session) readBinlog(ctx context.Context, gtids protocol.GTIDSet) (*binl
 		err = db.exec("SET @slave_connect_state = '" + gtids.String() + "'")
 	}
 	if err == nil {
-		db.ResetSequence()
-		err = db.WritePacket(s.dumpCommand(gtids))
+		db.client.ResetSequence()
+		err = db.client.WritePacket(s.dumpCommand(gtids))
 	}
 	if err != nil {
 		return nil, err
@@ -106,14 +106,14 @@ func newBinlogReader(flavor string) *binlogReader {
 
 func (r *binlogReader) receive(ctx context.Context, db *conn) error {
 	for {
-		packet, err := db.ReadPacket()
+		packet, err := db.client.ReadPacket()
 		switch {
 		case err != nil:
 			return err
 		case len(packet) == 0 || packet[0] == protocol.EOF_HEADER:
 			return io.EOF
 		case packet[0] == protocol.ERR_HEADER:
-			return db.HandleErrorPacket(packet)
+			return db.client.HandleErrorPacket(packet)
 		}
 		event := packet[1:]
 		if err := r.queued.Acquire(ctx, weight(event)); err != nil {

@@ -43,7 +43,7 @@ func newTLSConfig(settings *connect.Config) (*tls.Config, error) {
 
 // conn is a connection to the server. It is closed when the context of config.connect ends.
 type conn struct {
-	*client.Conn
+	client *client.Conn
 	// close may be called more than once, and concurrently with the use of the connection.
 	close func()
 }
@@ -72,7 +72,7 @@ func (c *config) login(ctx context.Context, tlsConfig *tls.Config, readTimeout t
 	context.AfterFunc(ctx, func() { _ = socket.Close() })
 	defer time.AfterFunc(timeout, cancel).Stop()
 	db := &conn{close: cancel}
-	db.Conn, err = client.ConnectWithDialer(ctx, "tcp", c.address, c.settings.String("database.user"),
+	db.client, err = client.ConnectWithDialer(ctx, "tcp", c.address, c.settings.String("database.user"),
 		c.settings.String("database.password"), "",
 		func(context.Context, string, string) (net.Conn, error) { return socket, nil },
 		func(options *client.Conn) error {
@@ -117,7 +117,7 @@ func (db *conn) exec(statements ...string) error {
 
 // query returns all rows of a small result. NULL becomes "".
 func (db *conn) query(statement string) ([][]string, error) {
-	result, err := db.Execute(statement)
+	result, err := db.client.Execute(statement)
 	if err != nil {
 		return nil, fmt.Errorf("%.60s: %w", statement, err)
 	}

@@ -16,7 +16,7 @@ import (
 
 // copier reads the rows of a snapshot in one transaction.
 type copier struct {
-	*session
+	session     *session
 	definitions map[ddl.Name]*ddl.Table
 	tables      []ddl.Name
 	// first is the index of the table to start with. offset.SnapshotKey applies to it.
@@ -61,31 +61,32 @@ func (s *session) startCopy(catalog *ddl.Catalog) (*copier, error) {
 
 // run copies the tables, and completes the snapshot.
 func (c *copier) run() error {
-	after := c.offset.SnapshotKey
+	after := c.session.offset.SnapshotKey
 	for i := c.first; i < len(c.tables); i, after = i+1, "" {
 		if err := c.copyTable(i, after); err != nil {
 			return fmt.Errorf("cannot copy the table %s: %w", c.tables[i], err)
 		}
 	}
-	if err := c.db.exec("COMMIT"); err != nil {
+	if err := c.session.db.exec("COMMIT"); err != nil {
 		return err
 	}
 	c.emitPending(true, true)
-	c.offset.Snapshot, c.offset.SnapshotTable, c.offset.SnapshotKey, c.offset.SnapshotPlan = nil, "", "", ""
-	return c.flush()
+	offset := &c.session.offset
+	offset.Snapshot, offset.SnapshotTable, offset.SnapshotKey, offset.SnapshotPlan = nil, "", "", ""
+	return c.session.flush()
 }
 
 // copyTable reads the rows of a table. If after is not empty, it starts after the row with that key.
 func (c *copier) copyTable(index int, after string) error {
 	name := c.tables[index]
-	t, err := c.newTable(name, c.definitions[name])
+	t, err := c.session.newTable(name, c.definitions[name])
 	if err != nil {
 		return err
 	}
 	if c.plan, err = c.planOf(index); err != nil {
 		return err
 	}
-	statement, key := c.SnapshotQuery(t.ID), []int(nil)
+	statement, key := c.session.SnapshotQuery(t.ID), []int(nil)
 	if statement == "" {
 		key = t.resumableKey()
 		statement = t.selectStatement(key, t.afterKey(key, after))
@@ -93,7 +94,7 @@ func (c *copier) copyTable(index int, after string) error {
 	const progressInterval = 10_000
 	count := 0
 	c.showProgress(index, count)
-	return c.scan(c.db, t, key, statement, func(row *copiedRow) error {
+	return c.session.scan(c.session.db, t, key, statement, func(row *copiedRow) error {
 		row.index, row.isFirst = index, count == 0 && after == ""
 		count++
 		if count%progressInterval == 0 {
@@ -106,7 +107,7 @@ func (c *copier) copyTable(index int, after string) error {
 // scan calls visit for each row that a statement selects from a table. key holds the positions of its key columns.
 func (s *session) scan(db *conn, t *table, key []int, statement string, visit func(*copiedRow) error) error {
 	var positions []int // the position in the table of each column of the result, or -1
-	return db.ExecuteSelectStreaming(statement, new(protocol.Result), func(fields []protocol.FieldValue) error {
+	return db.client.ExecuteSelectStreaming(statement, new(protocol.Result), func(fields []protocol.FieldValue) error {
 		row := &copiedRow{table: t}
 		if err := s.readRow(row, fields, positions, key); err != nil {
 			return err
@@ -121,7 +122,7 @@ func (s *session) scan(db *conn, t *table, key []int, statement string, visit fu
 }
 
 func (c *copier) planOf(index int) (string, error) {
-	return c.db.planOf(c.tables[index], c.definitions[c.tables[index]], c.tables[:index])
+	return c.session.db.planOf(c.tables[index], c.definitions[c.tables[index]], c.tables[:index])
 }
 
 // planOf returns a hash of what decides which rows precede a place in a table: the tables before it, and the names,
@@ -144,7 +145,7 @@ func (db *conn) planOf(name ddl.Name, definition *ddl.Table, before []ddl.Name) 
 }
 
 func (c *copier) showProgress(index, rows int) {
-	c.task.Monitor.SetActivity(fmt.Sprintf("Copying table %d of %d, %s: %d rows so far", index+1, len(c.tables),
+	c.session.task.Monitor.SetActivity(fmt.Sprintf("Copying table %d of %d, %s: %d rows so far", index+1, len(c.tables),
 		c.tables[index], rows))
 }
 
@@ -180,21 +181,23 @@ func (c *copier) add(next *copiedRow) error {
 	isSameTable := previous != nil && previous.index == next.index
 	c.emitPending(!isSameTable, false)
 	c.pending = next
-	if previous == nil || !c.isFull() {
+	if previous == nil || !c.session.isFull() {
 		return nil
 	}
-	c.offset.SnapshotTable, c.offset.SnapshotKey, c.offset.SnapshotPlan = tableID(c.tables[next.index]), "", c.plan
+	offset := &c.session.offset
+	offset.SnapshotTable, offset.SnapshotKey, offset.SnapshotPlan = tableID(c.tables[next.index]), "", c.plan
 	if isSameTable {
-		c.offset.SnapshotKey = encodeKey(previous.key)
+		c.session.offset.SnapshotKey = encodeKey(previous.key)
 	}
-	return c.flush()
+	return c.session.flush()
 }
 
 func (c *copier) emitPending(isLastRow, isLastTable bool) {
 	if row := c.pending; row != nil {
 		marker := debezium.SnapshotMarker(row.index == 0, isLastTable, row.isFirst, isLastRow)
-		c.emitter.Read(row.table.Table, row.values, c.snapshotSource(c.tables[row.index], c.startedAt, marker))
-		c.batchBytes += row.size
+		c.session.emitter.Read(row.table.Table, row.values,
+			c.session.snapshotSource(c.tables[row.index], c.startedAt, marker))
+		c.session.batchBytes += row.size
 	}
 }
 

@@ -216,8 +216,8 @@ func errTooLarge() error {
 
 // output adds the records of one request to the inbox.
 type output struct {
-	*source
-	topic string
+	source *source
+	topic  string
 	// size is the total size of the records so far, in bytes.
 	size int64
 	// refused counts the records that were too large for the topic, and refusal is the last reason. The worker's
@@ -228,11 +228,11 @@ type output struct {
 
 func (o *output) add(ctx context.Context, record connect.Record, size int) error {
 	o.size += int64(size)
-	if o.size > maxExpansion*int64(o.maxRequestBytes) {
+	if o.size > maxExpansion*int64(o.source.maxRequestBytes) {
 		return errTooLarge()
 	}
 	record.Topic = o.topic
-	return o.Offer(ctx, record, size, o.noteRefusal)
+	return o.source.Offer(ctx, record, size, o.noteRefusal)
 }
 
 func (o *output) noteRefusal(reason error) {
@@ -245,7 +245,7 @@ func (o *output) noteRefusal(reason error) {
 func (o *output) addLogs(ctx context.Context, records iter.Seq2[connect.Record, int]) (int, error) {
 	rejected := 0
 	for record, size := range records {
-		if size > o.maxRecordBytes {
+		if size > o.source.maxRecordBytes {
 			rejected++
 		} else if err := o.add(ctx, record, size); err != nil {
 			return 0, err
@@ -258,17 +258,17 @@ func (o *output) addRaw(ctx context.Context, message proto.Message) error {
 	if proto.Size(message) == 0 {
 		return nil
 	}
-	value, err := o.format.marshal(message)
+	value, err := o.source.format.marshal(message)
 	if err != nil {
 		return statusError{http.StatusBadRequest, err}
 	}
-	if len(value) <= o.maxRecordBytes {
+	if len(value) <= o.source.maxRecordBytes {
 		return o.add(ctx, connect.Record{Value: connect.Bytes(value)}, len(value))
 	}
 	first, second := halve(message.ProtoReflect(), 0)
 	if first == nil {
 		return refuse(http.StatusRequestEntityTooLarge,
-			"a single log record, metric or span exceeds max.record.bytes (%d)", o.maxRecordBytes)
+			"a single log record, metric or span exceeds max.record.bytes (%d)", o.source.maxRecordBytes)
 	}
 	if err := o.addRaw(ctx, first.Interface()); err != nil {
 		return err

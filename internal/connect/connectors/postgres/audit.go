@@ -20,7 +20,7 @@ const mismatchAlert = "publication_mismatch"
 // auditor compares the database with the settings, raises the alerts, and repairs a filtered publication. It is safe
 // for concurrent use.
 type auditor struct {
-	*source
+	source *source
 	// results receives each result that differs from the previous one. The stream must see them all in their order,
 	// because a table that was missing for a while has a gap.
 	results chan auditResult
@@ -52,9 +52,9 @@ func newAuditor(s *source) *auditor {
 
 // watch audits the database until ctx ends.
 func (a *auditor) watch(ctx context.Context) {
-	for pause.For(ctx, a.settings.Millis("status.update.interval.ms")) == nil {
+	for pause.For(ctx, a.source.settings.Millis("status.update.interval.ms")) == nil {
 		if err := a.auditAndRepair(ctx); err != nil && ctx.Err() == nil {
-			a.task.Monitor.SetAlert(mismatchAlert, fmt.Sprintf("The publication cannot be checked: %v.", err))
+			a.source.task.Monitor.SetAlert(mismatchAlert, fmt.Sprintf("The publication cannot be checked: %v.", err))
 		}
 	}
 }
@@ -77,12 +77,12 @@ func (a *auditor) auditAndRepair(ctx context.Context) error {
 		return err
 	}
 	var repairErr error
-	if plan, err := a.planSafely(inv, nil); err == nil && inv.publication != nil && plan.changesPublication() {
+	if plan, err := a.source.planSafely(inv, nil); err == nil && inv.publication != nil && plan.changesPublication() {
 		// A statement that waits for a lock would block the application's statements behind it.
 		statements := strings.Join(plan.statements, "; ")
-		repairErr = a.db.exec(ctx, "SET LOCAL lock_timeout = 1000; "+statements)
+		repairErr = a.source.db.exec(ctx, "SET LOCAL lock_timeout = 1000; "+statements)
 		if repairErr == nil {
-			a.task.Logger.Info("Repaired the publication", "statements", statements)
+			a.source.task.Logger.Info("Repaired the publication", "statements", statements)
 		}
 		if inv, err = a.inspectLocked(ctx, repairErr == nil); err != nil {
 			return err
@@ -96,18 +96,18 @@ func (a *auditor) auditAndRepair(ctx context.Context) error {
 func (a *auditor) inspectLocked(ctx context.Context, followsRepair bool) (*inventory, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	inv, err := a.readInventory(ctx, a.db)
+	inv, err := a.source.readInventory(ctx, a.source.db)
 	if err != nil {
 		return nil, err
 	}
-	result, err := a.resultOf(inv)
+	result, err := a.source.resultOf(inv)
 	if err != nil {
 		return nil, err
 	}
 	if reflect.DeepEqual(result, a.last) {
 		return inv, nil
 	}
-	server, err := readServer(ctx, a.db)
+	server, err := readServer(ctx, a.source.db)
 	if err != nil {
 		return nil, err
 	}
@@ -153,18 +153,19 @@ func (s *source) resultOf(inv *inventory) (auditResult, error) {
 }
 
 func (a *auditor) setAlerts(inv *inventory, repairErr error) {
-	mismatches := a.mismatches(inv)
+	mismatches := a.source.mismatches(inv)
 	if repairErr != nil {
 		mismatches = append(mismatches, fmt.Errorf("the connector cannot repair the publication: %w", repairErr))
 	}
-	a.task.Monitor.SetAlert(mismatchAlert, debezium.Sentences(mismatches...))
-	a.task.Monitor.SetAlert("events_incomplete", debezium.Sentences(a.unsupported(inv)...))
-	a.task.Monitor.SetAlert(debezium.SharedTopicAlert, debezium.Sentences(a.config.CheckTopics(idsOf(inv.captured))))
+	a.source.task.Monitor.SetAlert(mismatchAlert, debezium.Sentences(mismatches...))
+	a.source.task.Monitor.SetAlert("events_incomplete", debezium.Sentences(a.source.unsupported(inv)...))
+	a.source.task.Monitor.SetAlert(debezium.SharedTopicAlert,
+		debezium.Sentences(a.source.config.CheckTopics(idsOf(inv.captured))))
 	var noTables string
 	if len(inv.captured) == 0 {
 		noTables = "No table matches the include and exclude lists. They must match names such as public.orders."
 	}
-	a.task.Monitor.SetAlert("no_tables", noTables)
+	a.source.task.Monitor.SetAlert("no_tables", noTables)
 }
 
 // mismatches returns an error for each way in which the publication lacks changes that the settings select.

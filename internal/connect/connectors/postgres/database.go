@@ -142,10 +142,10 @@ type querier interface {
 	with(ctx context.Context, use func(context.Context, *pgconn.PgConn) error) error
 }
 
-type session struct{ *pgconn.PgConn }
+type session struct{ conn *pgconn.PgConn }
 
 func (s session) with(ctx context.Context, use func(context.Context, *pgconn.PgConn) error) error {
-	return use(ctx, s.PgConn)
+	return use(ctx, s.conn)
 }
 
 // query returns the rows of a query. The names of the columns must be those of T's fields, in any case.

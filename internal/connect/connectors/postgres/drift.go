@@ -209,7 +209,7 @@ func (r *chunkReader) accept(ctx context.Context, result auditResult) {
 			r.owners[oid] = f.Name
 		}
 		var old tableVersion
-		if stored := r.snapshots.Table(f.Name); stored.Identity == f.Identity &&
+		if stored := r.source.snapshots.Table(f.Name); stored.Identity == f.Identity &&
 			json.Unmarshal([]byte(stored.Version), &old) == nil {
 			t.version.Since = min(old.Since, result.position)
 			f.Drift = t.version.driftSince(old) | r.partitionDrift(ctx, t.version, old)
@@ -227,7 +227,7 @@ func (r *chunkReader) accept(ctx context.Context, result auditResult) {
 // partitionDrift returns the drift from the partitions that have been attached, detached or dropped.
 func (r *chunkReader) partitionDrift(ctx context.Context, v, old tableVersion) (drift incremental.Drift) {
 	for oid := range old.Leaves {
-		if _, remains := v.Leaves[oid]; !remains && !r.config.Skips("d") {
+		if _, remains := v.Leaves[oid]; !remains && !r.source.config.Skips("d") {
 			drift = incremental.Gap
 		}
 	}
@@ -238,7 +238,8 @@ func (r *chunkReader) partitionDrift(ctx context.Context, v, old tableVersion) (
 	// Tools such as pg_partman attach each new partition while it is empty.
 	ctx, cancel := context.WithTimeout(ctx, debezium.ChunkTimeout)
 	defer cancel()
-	filled, err := query[struct{}](ctx, r.db, `SELECT FROM unnest($1::oid[]) leaf WHERE pg_relation_size(leaf) > 0`,
+	filled, err := query[struct{}](ctx, r.source.db,
+		`SELECT FROM unnest($1::oid[]) leaf WHERE pg_relation_size(leaf) > 0`,
 		"{"+join(attached, func(oid uint32) string { return fmt.Sprint(oid) })+"}")
 	if len(filled) > 0 || err != nil {
 		drift |= incremental.StaleRows

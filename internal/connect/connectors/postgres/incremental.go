@@ -28,7 +28,7 @@ type chunk = incremental.Chunk[transaction]
 
 // chunkReader reads the chunks of incremental snapshots. It implements debezium.Database.
 type chunkReader struct {
-	*source
+	source *source
 	// auditResult is the latest one that the stream has seen, completed by accept.
 	auditResult
 	// owners holds the names of the streamed tables by their OIDs, and by those of their leaves.
@@ -45,19 +45,19 @@ type chunkReader struct {
 
 // observe passes the results of the audits to the snapshots.
 func (r *chunkReader) observe(ctx context.Context) {
-	for len(r.auditor.results) > 0 {
-		r.accept(ctx, <-r.auditor.results)
-		r.snapshots.Observe(r.survey)
+	for len(r.source.auditor.results) > 0 {
+		r.accept(ctx, <-r.source.auditor.results)
+		r.source.snapshots.Observe(r.survey)
 	}
 }
 
 // Refresh implements debezium.Database.
 func (r *chunkReader) Refresh(ctx context.Context) error {
-	if r.isCatchingUp { // The pending snapshot covers only the changes that are older than its view.
+	if r.source.isCatchingUp { // The pending snapshot covers only the changes that are older than its view.
 		return nil
 	}
 	r.observe(ctx)
-	err := r.auditor.auditAndRepair(ctx)
+	err := r.source.auditor.auditAndRepair(ctx)
 	r.observe(ctx)
 	return err
 }
@@ -97,7 +97,7 @@ func (r *chunkReader) Writers(ctx context.Context, table string) (writers []tran
 
 func (r *chunkReader) session(ctx context.Context) (_ session, err error) {
 	if r.conn == nil {
-		r.conn, err = r.db.connect(ctx)
+		r.conn, err = r.source.db.connect(ctx)
 	}
 	return session{r.conn}, err
 }
@@ -137,11 +137,11 @@ func (r *chunkReader) ReadChunk(
 		if c, err = r.read(ctx, q, job); err != nil {
 			return nil, explainDenied(err)
 		}
-		r.stream.isSilent = false
-		c.Includes, c.IsReached = v.includes, func() bool { return r.stream.hasReached(v.End) }
-		c.Position = func() uint64 { return uint64(r.stream.decoder.position.committed) }
+		r.source.stream.isSilent = false
+		c.Includes, c.IsReached = v.includes, func() bool { return r.source.stream.hasReached(v.End) }
+		c.Position = func() uint64 { return uint64(r.source.stream.decoder.position.committed) }
 	}
-	return c, q.Exec(ctx, "COMMIT").Close()
+	return c, q.conn.Exec(ctx, "COMMIT").Close()
 }
 
 // view describes the snapshot of a transaction.
@@ -170,12 +170,12 @@ func (v *view) includes(t transaction) bool {
 // beginView starts a read-only transaction.
 func (r *chunkReader) beginView(ctx context.Context, q session) (_ *view, err error) {
 	var replayed *view
-	if r.server.IsStandby { // It may have been promoted since then.
+	if r.source.server.IsStandby { // It may have been promoted since then.
 		replayed, err = queryRow[view](ctx, q,
 			`SELECT pg_last_wal_replay_lsn() - '0/0' AS end WHERE pg_is_in_recovery()`)
 	}
 	if err == nil {
-		err = q.Exec(ctx, fmt.Sprintf("%s; SET LOCAL statement_timeout = %d; SET LOCAL lock_timeout = %d",
+		err = q.conn.Exec(ctx, fmt.Sprintf("%s; SET LOCAL statement_timeout = %d; SET LOCAL lock_timeout = %d",
 			beginSnapshot, debezium.ChunkTimeout.Milliseconds(), debezium.ChunkLockTimeout.Milliseconds())).Close()
 	}
 	if err != nil {
@@ -268,7 +268,7 @@ func (r *chunkReader) newChunkScan(ctx context.Context, q session, job debezium.
 		return nil, err
 	}
 	if definition := fmt.Sprint(info.TableID, columns, key); definition != r.definition || job.Cursor == "" {
-		t, err := r.newTable(ctx, q, info.TableID, columns, key)
+		t, err := r.source.newTable(ctx, q, info.TableID, columns, key)
 		if err != nil {
 			return nil, err
 		}
@@ -286,7 +286,7 @@ func (r *chunkReader) newChunkScan(ctx context.Context, q session, job debezium.
 // lastKey returns the highest key of the rows that match the filters of a scan, or nil if there are none.
 func lastKey(ctx context.Context, q session, scan *tableScan, columns []string) (key []string, _ error) {
 	descending := join(columns, func(name string) string { return quote(name) + " DESC" })
-	result := q.ExecParams(ctx, strings.Join([]string{
+	result := q.conn.ExecParams(ctx, strings.Join([]string{
 		"SELECT", join(columns, quote), "FROM", scan.from + where(scan.filters), "ORDER BY", descending, "LIMIT 1",
 	}, " "), nil, nil, nil, nil).Read()
 	if result.Err != nil || len(result.Rows) == 0 {
@@ -306,7 +306,7 @@ func (r *chunkReader) readRows(
 		return nil, 0, err
 	}
 	for scan.hasNext && int(scan.count) < job.MaxRows && total < job.MaxBytes {
-		size, isValid, err := scan.next(r.emitter)
+		size, isValid, err := scan.next(r.source.emitter)
 		if err != nil {
 			return nil, 0, err
 		}
@@ -320,13 +320,13 @@ func (r *chunkReader) readRows(
 }
 
 func (r *chunkReader) emit(t *table, rows [][]any, size int) {
-	r.stream.size += size
-	d := r.stream.decoder
-	source := r.emitter.Source(debezium.Source{
+	r.source.stream.size += size
+	d := r.source.stream.decoder
+	source := r.source.emitter.Source(debezium.Source{
 		Time: time.Now(), Snapshot: debezium.IncrementalMarker, Database: d.database,
 		Sequence: sequence(d.lastCommit, d.position.committed),
 	}, t.namespace, t.name, nil, nil, nil, nil, nil)
 	for _, row := range rows {
-		r.emitter.Read(t.Table, row, source)
+		r.source.emitter.Read(t.Table, row, source)
 	}
 }

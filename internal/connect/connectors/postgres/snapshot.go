@@ -15,7 +15,7 @@ import (
 
 // snapshot reads the existing rows in one transaction.
 type snapshot struct {
-	*source
+	source *source
 	ctx    context.Context //nolint:containedctx // A query continues over many calls of poll.
 	cancel context.CancelFunc
 	conn   *pgconn.PgConn
@@ -77,16 +77,16 @@ func (sn *snapshot) begin(exported string) error {
 	if err := sn.conn.Exec(sn.ctx, statements).Close(); err != nil {
 		return err
 	}
-	inv, err := sn.readInventory(sn.ctx, session{sn.conn})
+	inv, err := sn.source.readInventory(sn.ctx, session{sn.conn})
 	if err != nil {
 		return err
 	}
-	if exported == "" && sn.mode.streams { // An exported snapshot comes from the flushed part of the WAL.
+	if exported == "" && sn.source.mode.streams { // An exported snapshot comes from the flushed part of the WAL.
 		if _, err := awaitDurable(sn.ctx, session{sn.conn}); err != nil {
 			return err
 		}
 	}
-	if sn.tables, err = sn.snapshotOrder(inv.readable()); err != nil {
+	if sn.tables, err = sn.source.snapshotOrder(inv.readable()); err != nil {
 		return err
 	}
 	if err := sn.lockTables(); err != nil {
@@ -109,11 +109,11 @@ func (s *source) snapshotOrder(captured []tableInfo) ([]tableInfo, error) {
 }
 
 func (sn *snapshot) lockTables() error {
-	if len(sn.tables) == 0 || sn.settings.String("snapshot.locking.mode") != "shared" {
+	if len(sn.tables) == 0 || sn.source.settings.String("snapshot.locking.mode") != "shared" {
 		return nil
 	}
 	return sn.conn.Exec(sn.ctx, fmt.Sprintf("SET LOCAL lock_timeout = %d; LOCK %s IN ACCESS SHARE MODE",
-		sn.settings.Int("snapshot.lock.timeout.ms"),
+		sn.source.settings.Int("snapshot.lock.timeout.ms"),
 		join(sn.tables, func(t tableInfo) string { return quoteTable(t.TableID) }))).Close()
 }
 
@@ -122,7 +122,7 @@ func (sn *snapshot) dropEmptyTail() error {
 	for ; len(sn.tables) > 0; sn.tables = sn.tables[:len(sn.tables)-1] {
 		t, q := sn.tables[len(sn.tables)-1], session{sn.conn}
 		from, filter := quoteTable(t.TableID), t.shown.Filter
-		if override := sn.config.SnapshotQuery(t.TableID); override != "" {
+		if override := sn.source.config.SnapshotQuery(t.TableID); override != "" {
 			from, filter = "("+override+"\n) override", ""
 		} else if err := lockUnchanged(sn.ctx, q, t); err != nil {
 			return err
@@ -143,13 +143,14 @@ func (sn *snapshot) resume(reached *progress) (err error) {
 		}
 	}
 	if i < 0 || sn.scan.plan != reached.Plan {
-		sn.task.Logger.Info("The interrupted snapshot starts over, because its offset does not match the tables")
+		sn.source.task.Logger.Info("The interrupted snapshot starts over, because its offset does not match the tables")
 		sn.scan = nil
 		return nil
 	}
 	sn.next, sn.scan.after = i, reached.Key
 	if len(sn.scan.key) == 0 {
-		sn.task.Logger.Warn("The snapshot repeats a table that it cannot read in key order", "table", reached.Table)
+		sn.source.task.Logger.Warn("The snapshot repeats a table that it cannot read in key order",
+			"table", reached.Table)
 	}
 	return nil
 }
@@ -165,7 +166,7 @@ func (sn *snapshot) poll(ctx context.Context) (connect.Batch, error) {
 	defer context.AfterFunc(ctx, sn.cancel)()
 	for size := 0; !sn.isDone(); {
 		// A batch never ends with the last row of a table, because a table without a key would then be repeated.
-		if sn.isFull(size) && sn.scan != nil && sn.scan.count > 0 {
+		if sn.source.isFull(size) && sn.scan != nil && sn.scan.count > 0 {
 			return sn.partialBatch(), nil
 		}
 		n, err := sn.step()
@@ -175,10 +176,10 @@ func (sn *snapshot) poll(ctx context.Context) (connect.Batch, error) {
 		}
 		size += n
 	}
-	if sn.config.HeartbeatInterval > 0 && !sn.task.IsDryRun {
-		sn.emitter.Heartbeat()
+	if sn.source.config.HeartbeatInterval > 0 && !sn.source.task.IsDryRun {
+		sn.source.emitter.Heartbeat()
 	}
-	return sn.batch(sn.at.encodeSnapshot(nil)), nil
+	return sn.source.batch(sn.at.encodeSnapshot(nil)), nil
 }
 
 func (sn *snapshot) partialBatch() connect.Batch {
@@ -193,9 +194,9 @@ func (sn *snapshot) partialBatch() connect.Batch {
 	if table.Rows > 0 && scan.after == nil {
 		activity += fmt.Sprintf(" of about %.0f", table.Rows)
 	}
-	sn.task.Monitor.SetActivity(activity + " rows")
+	sn.source.task.Monitor.SetActivity(activity + " rows")
 	reached := &progress{Table: table.String(), Plan: scan.plan, Key: scan.currentKey()}
-	return sn.batch(sn.at.encodeSnapshot(reached))
+	return sn.source.batch(sn.at.encodeSnapshot(reached))
 }
 
 // step emits the next row of the current table, and moves to the next table after the last row. It returns the size of
@@ -221,12 +222,12 @@ func (sn *snapshot) step() (size int, err error) {
 
 func (sn *snapshot) emitRow(scan *tableScan) (size int, err error) {
 	isFirst := scan.count == 0 && scan.after == nil
-	size, isValid, err := scan.next(sn.emitter)
+	size, isValid, err := scan.next(sn.source.emitter)
 	if !isValid {
 		return size, err
 	}
 	marker := debezium.SnapshotMarker(sn.next == 0, sn.next == len(sn.tables)-1, isFirst, !scan.hasNext)
-	sn.emitter.Read(scan.table.Table, scan.row, sn.emitter.Source(
+	sn.source.emitter.Read(scan.table.Table, scan.row, sn.source.emitter.Source(
 		debezium.Source{Time: sn.at.time, Snapshot: marker, Database: sn.database, Sequence: sn.sequence},
 		scan.table.namespace, scan.table.name, sn.xid, sn.lsn, nil, nil, nil))
 	return size, nil
@@ -234,10 +235,10 @@ func (sn *snapshot) emitRow(scan *tableScan) (size int, err error) {
 
 func (sn *snapshot) newScan(index int) (*tableScan, error) {
 	info, q := sn.tables[index], session{sn.conn}
-	sn.task.Monitor.SetActivity(
+	sn.source.task.Monitor.SetActivity(
 		fmt.Sprintf("Reading table %d of %d for the snapshot: %s", index+1, len(sn.tables), info),
 	)
-	override := sn.config.SnapshotQuery(info.TableID)
+	override := sn.source.config.SnapshotQuery(info.TableID)
 	if override == "" {
 		if err := lockUnchanged(sn.ctx, q, info); err != nil {
 			return nil, err
@@ -247,7 +248,7 @@ func (sn *snapshot) newScan(index int) (*tableScan, error) {
 	if err != nil {
 		return nil, err
 	}
-	t, err := sn.newTable(sn.ctx, q, info.TableID, columns, key)
+	t, err := sn.source.newTable(sn.ctx, q, info.TableID, columns, key)
 	if err != nil {
 		return nil, err
 	}

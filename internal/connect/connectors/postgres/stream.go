@@ -16,7 +16,7 @@ const maxLinger = 20 * time.Millisecond
 
 // stream decides where batches end, and confirms them to the server.
 type stream struct {
-	*source
+	source  *source
 	conn    *replicationConn
 	decoder *decoder
 	// size is the size of the messages since the last batch.
@@ -60,12 +60,12 @@ func (st *stream) poll(ctx context.Context) (connect.Batch, error) {
 			return connect.Batch{}, err
 		}
 		now, st.isSilent = time.Now(), !isReceived && timeout >= maxLinger
-		if st.emitter.Len() == 0 {
+		if st.source.emitter.Len() == 0 {
 			st.size, st.lingerUntil = 0, now.Add(maxLinger)
 		}
 		if isReceived && st.isAfterSnapshot(m) {
 			batch := st.flush(now)
-			st.endCatchUp()
+			st.source.endCatchUp()
 			return batch, nil
 		}
 		if isReceived {
@@ -75,8 +75,8 @@ func (st *stream) poll(ctx context.Context) (connect.Batch, error) {
 			}
 		}
 		if st.mayStep() {
-			st.chunks.observe(ctx)
-			if err := st.snapshots.Step(ctx, now); err != nil {
+			st.source.chunks.observe(ctx)
+			if err := st.source.snapshots.Step(ctx, now); err != nil {
 				return connect.Batch{}, err
 			}
 		}
@@ -89,7 +89,7 @@ func (st *stream) poll(ctx context.Context) (connect.Batch, error) {
 // isAfterSnapshot reports whether a message shows that the stream has delivered all transactions that the pending
 // snapshot contains.
 func (st *stream) isAfterSnapshot(m walMessage) bool {
-	if !st.isCatchingUp || st.decoder.isInTransaction {
+	if !st.source.isCatchingUp || st.decoder.isInTransaction {
 		return false
 	}
 	at := m.lsn
@@ -99,20 +99,20 @@ func (st *stream) isAfterSnapshot(m walMessage) bool {
 			at = begin.FinalLSN
 		}
 	}
-	return at >= st.snapshot.at.committed
+	return at >= st.source.snapshot.at.committed
 }
 
 // mayStep reports whether the incremental snapshots may advance.
-func (st *stream) mayStep() bool { return !st.decoder.isInTransaction && !st.isCatchingUp }
+func (st *stream) mayStep() bool { return !st.decoder.isInTransaction && !st.source.isCatchingUp }
 
 // timeout returns how long to wait for a message.
 func (st *stream) timeout(now time.Time) time.Duration {
 	switch {
-	case st.snapshots.HasOffsets(), st.mayStep() && st.snapshots.HasWork(now):
+	case st.source.snapshots.HasOffsets(), st.mayStep() && st.source.snapshots.HasWork(now):
 		return time.Millisecond
-	case st.emitter.Len() > 0 || st.decoder.isRepeating() || st.snapshots.IsHolding():
+	case st.source.emitter.Len() > 0 || st.decoder.isRepeating() || st.source.snapshots.IsHolding():
 		return maxLinger
-	case st.config.HeartbeatInterval > 0:
+	case st.source.config.HeartbeatInterval > 0:
 		return min(max(st.heartbeatAt.Sub(now), time.Millisecond), time.Second)
 	}
 	return time.Second
@@ -129,33 +129,34 @@ func (st *stream) hasReached(flushed lsn) bool {
 
 // isDue adds a heartbeat if it is time for one, and reports whether the batch should end.
 func (st *stream) isDue(ctx context.Context, now time.Time) bool {
-	if st.config.HeartbeatInterval > 0 && !now.Before(st.heartbeatAt) {
+	if st.source.config.HeartbeatInterval > 0 && !now.Before(st.heartbeatAt) {
 		st.heartbeat(ctx)
 		return true
 	}
-	if st.emitter.Len() > 0 {
-		return !st.decoder.isInTransaction && !st.conn.hasBuffered() || st.isFull(st.size) || now.After(st.lingerUntil)
+	if st.source.emitter.Len() > 0 {
+		return !st.decoder.isInTransaction && !st.conn.hasBuffered() || st.source.isFull(st.size) ||
+			now.After(st.lingerUntil)
 	}
 	// Storing the position lets the slot advance while only other tables or databases change.
-	return now.After(st.storeAt) && st.decoder.position != st.stored || st.snapshots.HasOffsets()
+	return now.After(st.storeAt) && st.decoder.position != st.stored || st.source.snapshots.HasOffsets()
 }
 
 func (st *stream) heartbeat(ctx context.Context) {
-	if st.config.HeartbeatQuery != "" {
-		if err := st.db.exec(ctx, st.config.HeartbeatQuery); err != nil && ctx.Err() == nil {
-			st.task.Logger.Warn("The statement in heartbeat.action.query has failed", "error", err)
+	if st.source.config.HeartbeatQuery != "" {
+		if err := st.source.db.exec(ctx, st.source.config.HeartbeatQuery); err != nil && ctx.Err() == nil {
+			st.source.task.Logger.Warn("The statement in heartbeat.action.query has failed", "error", err)
 		}
 	}
-	st.emitter.Heartbeat()
-	st.heartbeatAt = time.Now().Add(st.config.HeartbeatInterval)
+	st.source.emitter.Heartbeat()
+	st.heartbeatAt = time.Now().Add(st.source.config.HeartbeatInterval)
 }
 
 func (st *stream) flush(now time.Time) connect.Batch {
 	p, oldest := st.decoder.position, st.decoder.takeOldestCommit()
 	offset := p.encode()
-	st.emitter.AddTransactionTo(offset)
+	st.source.emitter.AddTransactionTo(offset)
 	st.stored, st.storeAt = p, now.Add(st.storeInterval)
-	batch := st.batch(offset)
+	batch := st.source.batch(offset)
 	batch.Committed = func([]connect.Position) {
 		if st.confirms {
 			st.conn.confirmed.Store(uint64(p.committed))
@@ -164,7 +165,7 @@ func (st *stream) flush(now time.Time) connect.Batch {
 		if !oldest.IsZero() {
 			lag = max(time.Since(oldest), 0)
 		}
-		st.task.Monitor.SetGauge("source_lag_seconds", lag.Seconds())
+		st.source.task.Monitor.SetGauge("source_lag_seconds", lag.Seconds())
 	}
 	return batch
 }

@@ -17,7 +17,7 @@ func (f jsonFormat) generate(s *connect.Schema) (*schema.Schema, string, error) 
 	if s == nil {
 		return nil, "", errNoSchema
 	}
-	g := jsonGenerator{jsonFormat: f}
+	g := jsonGenerator{format: f}
 	text := g.nullable(s, noIndex)
 	generated, err := schema.Parse(schema.Source{Type: schema.JSON, Text: text})
 	if err = cmp.Or(g.err, err); err != nil {
@@ -29,8 +29,8 @@ func (f jsonFormat) generate(s *connect.Schema) (*schema.Schema, string, error) 
 // jsonGenerator writes a JSON Schema. A registry compares schemas as text unless it normalizes them, so the members of
 // each object have the order in which Confluent's converter writes them.
 type jsonGenerator struct {
-	jsonFormat
-	err error
+	format jsonFormat
+	err    error
 }
 
 // noIndex stands for a schema that is not a field, and so has no connect.index.
@@ -98,13 +98,13 @@ func (g *jsonGenerator) nonNull(s *connect.Schema, index int) string {
 	} else {
 		head.addText("type", typeName)
 	}
-	if s.Type == connect.TypeStruct && g.isClosed {
+	if s.Type == connect.TypeStruct && g.format.isClosed {
 		head.add("additionalProperties", "false")
 	}
 	head.addText("title", s.Name)
 	head.addText("description", s.Doc)
 	if s.Default != nil {
-		text, err := g.appendValue(nil, s, s.Default)
+		text, err := g.format.appendValue(nil, s, s.Default)
 		g.err = cmp.Or(g.err, err)
 		head.add("default", string(text))
 	}
@@ -131,7 +131,7 @@ func (g *jsonGenerator) structure(s *connect.Schema) (typeName, connectType stri
 	switch {
 	case s.Type <= connect.TypeInt64:
 		return "integer", connectType, nil
-	case s.Type <= connect.TypeFloat64, s.Name == connect.DecimalName && g.HasNumericDecimals:
+	case s.Type <= connect.TypeFloat64, s.Name == connect.DecimalName && g.format.HasNumericDecimals:
 		return "number", connectType, nil
 	case s.Type == connect.TypeBytes:
 		return "string", connectType, nil

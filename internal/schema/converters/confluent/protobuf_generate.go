@@ -46,7 +46,7 @@ func (f protobufFormat) rootName(s *connect.Schema) string {
 }
 
 func (f protobufFormat) generate(s *connect.Schema) (*schema.Schema, string, error) {
-	g := &protoGenerator{protobufFormat: f}
+	g := &protoGenerator{format: f}
 	var space string
 	switch {
 	case s == nil || s.Type == connect.TypeArray || s.Type == connect.TypeMap:
@@ -79,7 +79,7 @@ func (f protobufFormat) generate(s *connect.Schema) (*schema.Schema, string, err
 
 // protoGenerator writes the messages of a .proto file. Package schema formats the text afterwards.
 type protoGenerator struct {
-	protobufFormat
+	format  protobufFormat
 	text    strings.Builder
 	imports []string
 	err     error
@@ -113,7 +113,7 @@ func (g *protoGenerator) typeName(s *connect.Schema) string {
 		g.unnamed++
 		return "ConnectDefault" + strconv.Itoa(g.unnamed)
 	}
-	return g.identifier(g.scrub(s.Name[strings.LastIndexByte(s.Name, '.')+1:]))
+	return g.identifier(g.format.scrub(s.Name[strings.LastIndexByte(s.Name, '.')+1:]))
 }
 
 func (g *protoGenerator) message(name string, fields []connect.Field) {
@@ -143,13 +143,13 @@ func (g *protoGenerator) message(name string, fields []connect.Field) {
 
 // field returns the declaration of a field. It writes the types that the field needs, unless they are in defined.
 func (g *protoGenerator) field(field connect.Field, tag string, isMember bool, defined map[string]bool) string {
-	s, name, label := field.Schema, g.identifier(g.scrub(field.Name)), ""
+	s, name, label := field.Schema, g.identifier(g.format.scrub(field.Name)), ""
 	switch {
 	case s.Type == connect.TypeArray:
 		s, label = s.Elem, "repeated"
 	case s.Type == connect.TypeMap:
 		label = "repeated"
-	case g.usesOptional && s.Optional && !isMember:
+	case g.format.usesOptional && s.Optional && !isMember:
 		label = "optional"
 	}
 	number, _ := strconv.Atoi(tag) // The parser rejects the number 0.
@@ -186,7 +186,7 @@ func (g *protoGenerator) fieldType(s *connect.Schema, fieldName string, isMember
 	case s.Parameter(protoEnumParameter) != "":
 		name = g.typeName(s)
 		define = func() { g.enum(name, s) }
-	case g.usesWrappers && s.Optional && !isMember:
+	case g.format.usesWrappers && s.Optional && !isMember:
 		return g.imported("google.protobuf."+wrapperOf(protoScalar(s)), wrappersFile)
 	default:
 		return g.identifier(protoScalar(s))
