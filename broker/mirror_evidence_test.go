@@ -357,16 +357,25 @@ func TestKeysAreComparedAgainIfTheSourceRemovesANeededTombstone(t *testing.T) {
 	standby.awaitEnd("a", 1)
 	standby.Broker(1).Stop()
 	source.set("delete.retention.ms", "2000")
-	source.put("other", "x")
-	source.put("other", "x")
+	// The cleaner would keep an empty batch for the end of a segment, and for an idempotent producer.
+	source.set("segment.ms", "3600000")
+	source.put("other", "x", kgo.DisableIdempotentWrite())
+	source.put("other", "x", kgo.DisableIdempotentWrite())
+	// At the second comparison, the copy ends with a hole and an open transaction.
+	producer := source.Client(kgo.TransactionalID("t"))
+	must.OK(t, producer.BeginTransaction())
+	payment := &kgo.Record{Topic: "a", Key: []byte("pay"), Value: []byte("1")}
+	must.OK(t, producer.ProduceSync(t.Context(), payment).FirstErr())
 	source.put("user", "")
-	compactUntil := func(offset int64) {
+	must.OK(t, client.CommitTransaction(t.Context(), producer))
+	source.set("segment.ms", "1")
+	compactUntil := func(index int, offset int64) {
 		must.Eventually(t, "compaction", func() bool {
 			source.put("other", "x")
-			return source.Records("a", 1)[0].Offset >= offset
+			return source.Records("a", 2)[index].Offset >= offset
 		})
 	}
-	compactUntil(2)
+	compactUntil(0, 3)
 	source.set("delete.retention.ms", "86400000")
 	// The first fetch of the missing records starts the comparison, and the second one follows it.
 	blocked := source.Broker(1).Inject(moldautest.Fault{Disconnect: true, Skip: 1, Match: func(r kmsg.Request) bool {
@@ -378,7 +387,7 @@ func TestKeysAreComparedAgainIfTheSourceRemovesANeededTombstone(t *testing.T) {
 	standby.await("a", "the first comparison", func(p mirrortag.Partition) bool {
 		return blocked.Hits() > 0 || p.Halt != ""
 	})
-	compactUntil(4)
+	compactUntil(1, 5)
 	blocked.Remove()
 	standby.awaitHalt(mirrortag.MissedDeletes)
 }

@@ -160,13 +160,13 @@ func send(t *testing.T, cl *kgo.Client, topic, value string) error {
 }
 
 // put writes a record to the topic "a". Each call starts a new segment if segment.ms is 1. "" is a tombstone.
-func (s *site) put(key, value string) {
+func (s *site) put(key, value string, opts ...kgo.Opt) {
 	s.t.Helper()
 	r := &kgo.Record{Topic: "a", Key: []byte(key), Timestamp: time.Now()}
 	if value != "" {
 		r.Value = []byte(value)
 	}
-	must.OK(s.t, s.Client().ProduceSync(s.t.Context(), r).FirstErr())
+	must.OK(s.t, s.Client(opts...).ProduceSync(s.t.Context(), r).FirstErr())
 	must.Eventually(s.t, "segment.ms passes", func() bool { return time.Since(r.Timestamp) > 3*time.Millisecond })
 }
 

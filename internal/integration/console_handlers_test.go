@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/service"
 	"moldau.dev/moldau/internal/service/console"
 	"moldau.dev/moldau/internal/service/servicetest"
@@ -26,6 +27,19 @@ func TestTopicAndConfigOperations(t *testing.T) {
 	want("POST configs/unset?arg=topic&arg=a&arg=retention.ms", 200, "unset retention.ms", "!problem")
 	want("GET cluster/log-dirs?broker=1", 200, `"broker":1`)
 	want("GET cluster/log-dirs?broker=2", 200, `"result":[]`)
+}
+
+func TestRetentionThatExpiresRecordsNeedsAConfirmation(t *testing.T) {
+	t.Parallel()
+	node := servicetest.Start(t, service.Services{console.Definition()}, 1)[0]
+	want := consoleRequester(t, node)
+	want("POST topics/create?arg=a&replicas=1", 200)
+	client := must.Get(kgo.NewClient(kgo.SeedBrokers(node.Kafka)))(t)
+	defer client.Close()
+	must.OK(t, client.ProduceSync(t.Context(), &kgo.Record{Topic: "a"}).FirstErr())
+	want("POST configs/set?arg=topic&arg=a&arg=retention.ms=86400000", 200, "altered")
+	want("POST configs/set?arg=topic&arg=a&arg=retention.bytes=1", 422, "the new limit of 1 B per partition expires")
+	want("POST configs/set?arg=topic&arg=a&arg=retention.bytes=1&yes=true", 200, "altered")
 }
 
 func TestInvalidParameterValuesAreRejected(t *testing.T) {

@@ -154,6 +154,8 @@ func readLocal(r *replica.Replica, from kafka.Offset, maxBytes int) (*kmsg.Fetch
 	switch {
 	case err != nil:
 		return nil, err
+	case !got.Pending && got.Records.Size == 0 && isolation == replica.ReadCommitted && readable < log.LogEndOffset():
+		return readLocal(r, readable, maxBytes) // A hole precedes the first open transaction.
 	case got.Pending, got.Records.Size == 0 && readable < log.LogEndOffset():
 		return nil, errNotReadable
 	case isolation == replica.ReadUncommitted && got.Records.Size > 0:

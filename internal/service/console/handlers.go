@@ -3,6 +3,7 @@ package console
 import (
 	"context"
 	"errors"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -184,6 +185,16 @@ func alterConfigs(ctx context.Context, c *call, changes []admin.ConfigChange) (a
 	resource, err := admin.ParseConfigResource(c.args[0], c.args[1])
 	if err != nil {
 		return nil, err
+	}
+	isConfirmed := c.bool("yes")
+	if c.err != nil {
+		return nil, c.err
+	}
+	if resource.Type == kmsg.ConfigResourceTypeTopic && admin.ChangesRetention(changes) && !isConfirmed {
+		if reasons := c.admin.ExpiringRecords(ctx, resource.Name, changes); len(reasons) > 0 {
+			return nil, invalidf("nothing was changed, because %s; confirm that records may expire",
+				strings.Join(reasons, "; "))
+		}
 	}
 	return listResult(c.admin.AlterConfigs(ctx, admin.AlterConfigsRequest{Resource: resource, Changes: changes}))
 }

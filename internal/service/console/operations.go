@@ -111,11 +111,11 @@ func Operations() map[string]Operation {
 			requiredACL: permission{kmsg.ACLOperationDescribeConfigs, configResource},
 		},
 		"configs set": {
-			handle: setConfigs, Mutates: true, minArgs: 3, maxArgs: maxArgs,
+			handle: setConfigs, Mutates: true, minArgs: 3, maxArgs: maxArgs, params: []string{"yes"},
 			requiredACL: permission{kmsg.ACLOperationAlterConfigs, configResource},
 		},
 		"configs unset": {
-			handle: unsetConfigs, Mutates: true, minArgs: 3, maxArgs: maxArgs,
+			handle: unsetConfigs, Mutates: true, minArgs: 3, maxArgs: maxArgs, params: []string{"yes"},
 			requiredACL: permission{kmsg.ACLOperationAlterConfigs, configResource},
 		},
 		"groups describe": {

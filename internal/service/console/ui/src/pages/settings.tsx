@@ -36,6 +36,11 @@ export function Settings({ kind, name }: { kind: string; name: string }) {
   const isRule = (s: Setting) => s.key.startsWith("moldau.topic.rule.");
   const resource = (s: Setting) => [kind, isRule(s) ? "default" : name];
   const canUnset = (s: Setting) => s.source === (isRule(s) ? "broker default" : kind);
+  const expiryField = (s: Setting) =>
+    kind === "topic" &&
+    ["retention.ms", "retention.bytes", "cleanup.policy"].includes(s.key) && (
+      <Field label="If records would expire" name="yes" options={{ "": "Change nothing", yes: "Delete them" }} />
+    );
   return (
     <Show of={useCommand<{ configs: Setting[] }>(describe, 0)}>
       {({ configs }) => (
@@ -48,17 +53,20 @@ export function Settings({ kind, name }: { kind: string; name: string }) {
                   name="set"
                   title={`Change ${s.key}`}
                   submit="Set"
-                  command={(v) => command("configs set", [...resource(s), `${s.key}=${v.value}`])}
+                  command={(v) => command("configs set", [...resource(s), `${s.key}=${v.value}`], { yes: !!v.yes })}
                 >
                   <p>{description(s)}</p>
                   <Field label="Value" name="value" value={s.value ?? ""} />
+                  {expiryField(s)}
                 </Action>
                 <Action
                   name="unset"
                   title={isRule(s) ? `Delete ${s.key} from the cluster` : `Reset ${s.key} to its default`}
                   submit="Unset"
-                  command={() => command("configs unset", [...resource(s), s.key])}
-                />
+                  command={(v) => command("configs unset", [...resource(s), s.key], { yes: !!v.yes })}
+                >
+                  {expiryField(s)}
+                </Action>
               </>
             ))}
           <Search label="Search settings" />
