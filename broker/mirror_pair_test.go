@@ -441,6 +441,26 @@ func TestThrottleDelaysTheNextBatch(t *testing.T) {
 	standby.awaitEnd("a", 3)
 }
 
+func TestLagGrowsWhileTheLeaderWaitsForItsFollower(t *testing.T) {
+	t.Parallel()
+	source, standby := startSite(t, 1), startSite(t, 2, "replica.lag.time.max.ms=3600000")
+	source.CreateTopic("a", 1)
+	producer := source.Client(kgo.ProducerBatchCompression(kgo.NoCompression()))
+	for range 20 {
+		must.OK(t, send(t, producer, "a", strings.Repeat("x", 900_000))) // They need several fetches.
+	}
+	for id := range 2 {
+		standby.Broker(1+id).Inject(moldautest.Fault{Disconnect: true}, "Fetch")
+	}
+	spec := *source.spec()
+	spec.ReplicationFactor = 2
+	must.OK(t, standby.admin.PutMirror(t.Context(), mirrortag.PutArgs{Spec: spec, Create: true}))
+	for want := int64(20); want < 24; want++ {
+		standby.await("a", "the lag grows", func(p mirrortag.Partition) bool { return p.Lag.Records == want })
+		source.Produce("a", "during the wait")
+	}
+}
+
 func TestAbandonedFailbackKeepsLocalTransactions(t *testing.T) {
 	other, local := startPair(t)
 	local.CreateTopic("a", 1)

@@ -3,6 +3,7 @@ package mirror
 import (
 	"context"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"sync/atomic"
@@ -58,6 +59,8 @@ type worker struct {
 	paused   map[*slot]struct{} // paused holds the slots that wait for their followers.
 	byName   bool
 	maxBytes int
+	// refreshedAt is the time of the last lookup of the ends of paused partitions.
+	refreshedAt time.Time
 }
 
 // slot is a worker's own state of a task.
@@ -87,7 +90,7 @@ func (w *worker) run(ctx context.Context) {
 		if tasks := w.assigned.Swap(nil); tasks != nil {
 			w.replaceTasks(*tasks)
 		}
-		wait := min(w.compareDue(ctx), w.resumePaused())
+		wait := min(w.compareDue(ctx), w.resumePaused(ctx))
 		if next, ok := w.core.Next(time.Now()); ok {
 			w.throttle(ctx, w.fetch(&next, min(wait, fetchWait)))
 		} else {
@@ -204,17 +207,22 @@ func (w *worker) retryLater(s *slot, now time.Time) {
 }
 
 // resumePaused fetches the partitions again whose followers have caught up. It returns the time until the next check.
-func (w *worker) resumePaused() time.Duration {
+// It keeps the source's ends of the others current, because their lag would otherwise be too low.
+func (w *worker) resumePaused(ctx context.Context) time.Duration {
 	for s := range w.paused {
 		if s.replica.Log().HighWatermark() >= s.replicateTo {
 			delete(w.paused, s)
 			w.core.Follow(s.key, s.route.epoch, s.state())
 		}
 	}
-	if len(w.paused) > 0 {
-		return replicationPause
+	if len(w.paused) == 0 {
+		return time.Hour
 	}
-	return time.Hour
+	if time.Since(w.refreshedAt) >= linkInterval {
+		w.refreshEnds(ctx, maps.Keys(w.paused))
+		w.refreshedAt = time.Now()
+	}
+	return replicationPause
 }
 
 // fetch sends one request, applies its response, and returns the number of record bytes in it.
@@ -260,14 +268,15 @@ func (w *worker) throttle(ctx context.Context, size int) {
 		isWaiting = step.Err() != nil && ctx.Err() == nil
 		cancel()
 		if isWaiting {
-			w.refreshEnds(ctx)
+			w.refreshEnds(ctx, maps.Values(w.slots))
 		}
 	}
 }
 
-func (w *worker) refreshEnds(ctx context.Context) {
+// refreshEnds looks up the source's ends of partitions that are not being fetched.
+func (w *worker) refreshEnds(ctx context.Context, slots iter.Seq[*slot]) {
 	probes := map[*slot]*probe{}
-	for _, s := range w.slots {
+	for s := range slots {
 		if _, hasFailed := w.failed[s]; !hasFailed {
 			probes[s] = &probe{tp: s.tp, route: s.route}
 		}
