@@ -342,6 +342,7 @@ func TestOneClientCannotFillTheDisklessBuffer(t *testing.T) {
 func TestFirstUploadDoesNotWaitForThePeriodicCheckOfTheOwner(t *testing.T) {
 	testZoned(t, "ab", func(t *testing.T, c *zonedCluster) {
 		c.place([]int32{2})
+		c.produce("events", 0, 1) // A leader with an empty log would first check the store for lost records.
 		v := c.nodes[1]
 		v.stop()
 		c.store.SetFaults(memstore.Faults{Inject: func(memstore.Op) memstore.Fault { return memstore.FailBefore }})

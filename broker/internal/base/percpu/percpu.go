@@ -18,16 +18,16 @@ import (
 	"runtime"
 	"sync"
 	"sync/atomic"
-	"unsafe"
+	_ "unsafe" // The directive go:linkname requires this import.
 )
 
 // Values holds one T for each CPU. The zero value is ready to use, and each T starts as its zero value. The number of
 // copies is GOMAXPROCS at the first use. If GOMAXPROCS grows later, some CPUs share a copy.
 //
 // Local, All and Len are functions, because Go would compile methods again in each package that uses a struct with
-// such a field. That includes the methods of atomic.Pointer.
+// such a field.
 type Values[T any] struct {
-	copies unsafe.Pointer // It is nil or a *[]padded[T], and is accessed atomically.
+	copies atomic.Pointer[[]padded[T]]
 }
 
 // padded keeps a value out of the cache lines of its neighbors in memory.
@@ -62,11 +62,10 @@ func All[T any](v *Values[T]) iter.Seq[*T] {
 func Len[T any](v *Values[T]) int { return len(load(v)) }
 
 func load[T any](v *Values[T]) []padded[T] {
-	if atomic.LoadPointer(&v.copies) == nil {
-		copies := make([]padded[T], runtime.GOMAXPROCS(0))
-		atomic.CompareAndSwapPointer(&v.copies, nil, unsafe.Pointer(&copies))
+	if v.copies.Load() == nil {
+		v.copies.CompareAndSwap(nil, new(make([]padded[T], runtime.GOMAXPROCS(0))))
 	}
-	return *(*[]padded[T])(atomic.LoadPointer(&v.copies))
+	return *v.copies.Load()
 }
 
 // current returns the index of the P that runs the caller. Go has no public function for this, but sync.Pool uses
