@@ -356,7 +356,7 @@ func TestFirstUploadDoesNotWaitForThePeriodicCheckOfTheOwner(t *testing.T) {
 		}
 		conn := dialVirtualNode(v, "")
 		conn.sendSequenced(0)
-		conn.wantProduced(0)
+		conn.wantProduced(1)
 	})
 }
 

@@ -18,7 +18,7 @@ var switchableBugs = slices.Concat(disklessBugs, []bug{
 		"case outbox != l.sent.Load()",
 		"case outbox != l.sent.Load() && (outbox.ProducerID == l.producer || !PLANTED)", "is lost"),
 	delayBug("deliver during the cut of a backup", "delay/leader.go",
-		"case l.opts.IsPaused():", "case l.opts.IsPaused() && !PLANTED:", "is lost|delivered . times"),
+		"case l.service.opts.IsPaused():", "case l.service.opts.IsPaused() && !PLANTED:", "is lost|delivered . times"),
 	delayBug("continue an old index in the tier", "delay/index.go",
 		"if x.mustRebuild || !x.matches(log) {", "if (x.mustRebuild || !x.matches(log)) && !PLANTED {",
 		"delivered . times|removed in time"),
