@@ -99,7 +99,8 @@ func (s *Service) localConsumers(ctx context.Context, topics []string) (map[stri
 	for _, r := range s.opts.Replicas.Replicas() {
 		if topic := r.TopicPartition().Topic; isWanted(topic) {
 			for _, c := range r.ConsumersWithoutEpochs(consumerSilence) {
-				consumers[topic] = append(consumers[topic], fmt.Sprintf("client %q at %s", c.ID, strings.TrimPrefix(c.Host, "/")))
+				name := fmt.Sprintf("client %q at %s", c.ID, strings.TrimPrefix(c.Host, "/"))
+				consumers[topic] = append(consumers[topic], name)
 			}
 		}
 	}

@@ -40,8 +40,8 @@ func (m *Manager) openLog(
 	return logs.Resume(tp, topicID, kafka.UnassignedDirectory)
 }
 
-// reportReturnedLog logs an error if the only replica of a partition was last in a log directory that this node does not
-// have. The log may have been moved by hand, so it is used. But it may also be from before an unclean election.
+// reportReturnedLog logs an error if the only replica of a partition was last in a log directory that this node lacks.
+// The log may have been moved by hand, so it is used. But it may also be from before an unclean election.
 func (m *Manager) reportReturnedLog(log *storage.Log, p *metadata.Partition) {
 	assigned, _ := p.Directory(m.options.NodeID)
 	if len(p.Replicas) == 1 && m.options.Logs.LacksDir(assigned) {
