@@ -30,7 +30,7 @@ try {
   await checkPage("mirror");
 
   const dryRun = await page.getByText("moldau mirrors failover east --dry-run").textContent();
-  execSync(dryRun.replace("--dry-run", ""));
+  execSync(dryRun.replace("--dry-run", "--yes"));
   await expectText("Last complete", "Open transaction");
   await expectNoText("Switch to this cluster");
   await checkPage("mirror-report");
