@@ -60,8 +60,7 @@ func (s *Service) recoverLostPartition(
 ) (completeAt time.Time, _ error) {
 	log, id := r.Log(), idOf(r)
 	// Without periodic backups there is no journal, but there can be restore points.
-	isOwnStore := s.opts.SupportsDiskless && !s.opts.Config().Store.ReadOnly
-	if !isOwnStore || !s.isDiskless(r.TopicPartition().Topic) || log.LastEpoch() >= epoch {
+	if !s.mayWriteDiskless() || !s.isDiskless(r.TopicPartition().Topic) || log.LastEpoch() >= epoch {
 		return time.Time{}, nil
 	}
 	lost, err := s.summaryFor(ctx, lostLeader{r, epoch})

@@ -152,8 +152,12 @@ func (s *Service) hasDisklessTopics() bool {
 }
 
 func (s *Service) writesJournal() bool {
-	settings := s.opts.Config()
-	return settings.Backup.Interval > 0 && !settings.Store.ReadOnly && s.opts.SupportsDiskless
+	return s.opts.Config().Backup.Interval > 0 && s.mayWriteDiskless()
+}
+
+// mayWriteDiskless reports whether this broker supports diskless topics, and may write to the store.
+func (s *Service) mayWriteDiskless() bool {
+	return s.opts.SupportsDiskless && !s.opts.Config().Store.ReadOnly
 }
 
 // journaledReplicasLocked returns the replicas of the diskless topics, and that of _schemas, without which their

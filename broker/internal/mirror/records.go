@@ -151,12 +151,13 @@ func readLocal(r *replica.Replica, from kafka.Offset, maxBytes int) (*kmsg.Fetch
 	}
 	got, err := r.ReadAsLeader(kafka.NoLeaderEpoch, isolation, from, maxBytes)
 	defer got.Records.Release()
+	endsEarly := got.Records.Size == 0 && readable < log.LogEndOffset()
 	switch {
 	case err != nil:
 		return nil, err
-	case !got.Pending && got.Records.Size == 0 && isolation == replica.ReadCommitted && readable < log.LogEndOffset():
+	case endsEarly && !got.Pending && isolation == replica.ReadCommitted:
 		return readLocal(r, readable, maxBytes) // A hole precedes the first open transaction.
-	case got.Pending, got.Records.Size == 0 && readable < log.LogEndOffset():
+	case endsEarly, got.Pending:
 		return nil, errNotReadable
 	case isolation == replica.ReadUncommitted && got.Records.Size > 0:
 		if got.Aborted, err = log.AbortedIn(&got.Records, from); err != nil {
