@@ -708,3 +708,30 @@ func TestFailbackRefusesTheActiveClusterAfterAnUndoneFailover(t *testing.T) {
 		t.Errorf("got %v, want a refusal", err)
 	}
 }
+
+// With patterns, a wildcard is copied as one ACL for each group. Without that ACL, a failover would lock the group out.
+func TestNewGroupGetsItsACLsNoLaterThanItsOffsets(t *testing.T) {
+	t.Parallel()
+	secured := []string{
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
+	}
+	source, standby := startSite(t, 1, secured...), startSite(t, 1, secured...)
+	source.CreateTopic("a", 1)
+	source.put("key", "value")
+	everyGroup := kadm.NewACLs().Allow("User:app").Groups("*").Operations(kadm.OpRead).
+		ResourcePatternType(kadm.ACLPatternLiteral)
+	must.Get(source.kadm.CreateACLs(t.Context(), everyGroup))(t)
+	spec := source.spec()
+	spec.ACLs, spec.Groups.Exclude, spec.SyncIntervalMs = true, []string{"local"}, 100
+	must.OK(t, standby.admin.PutMirror(t.Context(), mirrortag.PutArgs{Spec: *spec, Create: true}))
+
+	for _, group := range []string{"first", "second", "third"} {
+		source.commit(group, 1)
+		standby.awaitOffset(group, 1)
+		filter := kadm.NewACLs().Allow("User:app").AllowHosts().Groups(group).Operations(kadm.OpRead).
+			ResourcePatternType(kadm.ACLPatternLiteral)
+		if found := must.Get(standby.kadm.DescribeACLs(t.Context(), filter))(t); len(found[0].Described) != 1 {
+			t.Errorf("the group %s has its offset and the ACLs %+v", group, found[0])
+		}
+	}
+}

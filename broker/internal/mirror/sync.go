@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/semaphore"
 
 	"moldau.dev/moldau/broker/internal/group"
@@ -28,8 +29,11 @@ type syncer struct {
 	turn *semaphore.Weighted
 	// imported holds the offsets that each group has received since the last full round.
 	imported map[string][]group.SavedOffset
-	// fullProblems holds the problems from the last round that also copied the settings and ACLs.
+	// fullProblems holds the problems from the last round that also copied the settings.
 	fullProblems []problem
+	// copiedScopes and aclProblems describe the last attempt to copy the ACLs.
+	copiedScopes map[kmsg.ACLResourceType]*aclScope
+	aclProblems  []problem
 	// shareGroups holds what the rounds have seen of the source's share groups.
 	shareGroups map[string]*shareHistory
 }
@@ -138,7 +142,7 @@ func (s *syncer) runRound(ctx context.Context, isFull bool, awaited func(topic s
 	defer s.turn.Release(1)
 	r, status := &round{syncer: s, isFull: isFull}, *s.syncStatus.Load()
 	err := r.run(ctx, &status, awaited)
-	r.problems = append(r.problems, s.fullProblems...)
+	r.problems = slices.Concat(r.problems, s.fullProblems, s.aclProblems)
 	if err == nil {
 		status.Unselected = &mirrortag.Unselected{
 			Topics: limitList(r.unselected.Topics), Groups: limitList(r.unselected.Groups),

@@ -3,6 +3,7 @@ package mirror
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -20,22 +21,31 @@ const maxACLs = 50_000
 
 // copyACLs copies the ACLs of topics, groups and transactional IDs. Those of the cluster stay behind, because they
 // would let the source's administrators and brokers control this cluster.
+//
+// Besides the full rounds, it runs when the mirror has a new topic or group for which it must narrow an ACL. A failover
+// would otherwise leave a group with its offsets, but without its permissions.
 func (r *round) copyACLs(ctx context.Context) {
-	if !r.definition.Spec.ACLs || r.isStopped || !r.isFull {
+	if !r.definition.Spec.ACLs || r.isStopped {
+		r.aclProblems = nil
 		return
 	}
+	scopes := r.aclScopes()
+	if !r.isFull && maps.EqualFunc(scopes, r.copiedScopes, (*aclScope).narrowsLike) {
+		return
+	}
+	r.copiedScopes, r.aclProblems = scopes, nil
 	all, err := r.source.readACLs(ctx)
 	if err == nil {
-		all, err = narrowACLs(all, r.aclScopes())
+		all, err = narrowACLs(all, scopes)
 	}
 	if err == nil {
 		err = r.service.commitAll(ctx, metadata.MirrorChange{Mirror: r.name, ACLs: all})
 	}
 	if err != nil {
-		r.fullProblems = append(r.fullProblems, problem{mirrortag.Problem{
+		r.aclProblems = []problem{{mirrortag.Problem{
 			Message: fmt.Sprint("the ACLs are not copied: ", err),
 			Hint:    "both clusters need an authorizer, and the mirror's user needs DESCRIBE on the source cluster",
-		}, effectOf(err)})
+		}, effectOf(err)}}
 	}
 }
 
@@ -58,6 +68,11 @@ type aclScope struct {
 	selects func(name string) bool
 	// names holds the sorted names of the resources that exist.
 	names []string
+}
+
+// narrowsLike reports whether two scopes of the same mirror lead to the same ACLs.
+func (s *aclScope) narrowsLike(other *aclScope) bool {
+	return s.isWhole || slices.Equal(s.names, other.names)
 }
 
 func (r *round) aclScopes() map[kmsg.ACLResourceType]*aclScope {
