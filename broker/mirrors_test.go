@@ -9,6 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/broker/internal/group"
+	"moldau.dev/moldau/broker/internal/mirror"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/testport"
 	"moldau.dev/moldau/internal/client/admin"
@@ -244,5 +246,25 @@ func TestRecoveredCopyKeepsTheLeaderEpochsOfItsSource(t *testing.T) {
 	newTestMirror(west.testNode, east).await(3, "")
 	if epoch, _ := west.firstLog("orders").EpochForOffset(2); epoch != 0 {
 		t.Errorf("the copy has assigned the source's last record to the leader epoch %d, want 0", epoch)
+	}
+}
+
+// The coordinator of a group can learn of a failover before the broker that copies the offsets does.
+func TestOffsetsThatArriveAfterAFailoverAreReportedAsNotCopied(t *testing.T) {
+	t.Parallel()
+	source, standby := startNode(t), startNode(t)
+	source.createTopic("orders", 1, nil)
+	source.produce("orders", 0, 1)
+	m := startTestMirror(standby, source)
+	m.await(1, "")
+	must.Get(m.FailoverMirror(t.Context(), admin.StopMirrorRequest{Selection: m.Selection}))(t)
+	standby.consume("orders", 1, kgo.ConsumerGroup("local")) // This starts the coordinator.
+
+	late := group.Saved{Group: "billing", Offsets: []group.SavedOffset{
+		{TopicID: standby.broker.replicas.Image().Topic("orders").ID, Offset: 1},
+	}}
+	args := mirror.ImportArgs{Groups: []group.Saved{late}}
+	if failed := must.Get(standby.broker.mirrors.ImportOffsets(t.Context(), args))(t); !failed["billing"].IsTooLate {
+		t.Errorf("got the failures %+v", failed)
 	}
 }

@@ -27,12 +27,16 @@ var ErrUsedLocally = errors.New("the group has also consumed in this cluster, an
 // ErrRunsOnlyLocally is an ErrUsedLocally that is no conflict, because the share group does not run in the source.
 var ErrRunsOnlyLocally = fmt.Errorf("%w, where it has members", ErrUsedLocally)
 
+// ErrNoLongerMirrored indicates that ImportMirrored has left out the offsets of a topic, for example because its
+// failover has begun.
+var ErrNoLongerMirrored = errors.New("a topic is no longer being copied")
+
 // offsetsPerWrite keeps the records of one write below the maximum size of a batch, even with long metadata.
 const offsetsPerWrite = 200
 
 // ImportMirrored stores the offsets that a mirror has read from its source, for a group that this broker coordinates.
-// It skips the topics that are no longer mirrored. For kafka.UnknownOffset, it only renews the retention of the offset
-// that it has stored before. The error is ErrUsedLocally if it has kept a conflicting local offset.
+// For kafka.UnknownOffset, it only renews the retention of the offset that it has stored before. The error is
+// ErrUsedLocally if it has kept a conflicting local offset, or else ErrNoLongerMirrored if it has skipped a topic.
 func (s *Service) ImportMirrored(ctx context.Context, saved Saved) error {
 	isTooLong := func(o SavedOffset) bool { return len(o.Metadata) > math.MaxInt16 }
 	if len(saved.Group) > math.MaxInt16 || slices.ContainsFunc(saved.Offsets, isTooLong) {
@@ -41,7 +45,7 @@ func (s *Service) ImportMirrored(ctx context.Context, saved Saved) error {
 	if saved.IsShare {
 		return s.importShareOffsets(ctx, saved)
 	}
-	var conflict error
+	var conflict, skipped error
 	err := s.rewriteOffsets(ctx, saved, func(e *offsetEdit) bool {
 		if e.next.Offset == kafka.UnknownOffset {
 			if !e.old.IsMirrored {
@@ -50,6 +54,7 @@ func (s *Service) ImportMirrored(ctx context.Context, saved Saved) error {
 			e.next.Offset, e.next.LeaderEpoch, e.next.Metadata = e.old.Offset, e.old.LeaderEpoch, e.old.Metadata
 		}
 		if e.topic.State != mirrortag.Mirroring {
+			skipped = ErrNoLongerMirrored
 			return false
 		}
 		isSame := e.exists && e.old.Offset == e.next.Offset
@@ -66,7 +71,7 @@ func (s *Service) ImportMirrored(ctx context.Context, saved Saved) error {
 	if err != nil {
 		return err
 	}
-	return conflict
+	return cmp.Or(conflict, skipped)
 }
 
 // offsetEdit is a proposed change of one committed offset.

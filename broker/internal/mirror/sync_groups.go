@@ -156,6 +156,10 @@ func (r *round) copyGroups(ctx context.Context) (copied int, isCurrent bool) {
 		if errors.Is(err, group.ErrRunsOnlyLocally) {
 			continue
 		}
+		if errors.Is(err, group.ErrNoLongerMirrored) {
+			isCurrent = false
+			continue
+		}
 		p := problem{mirrortag.Problem{
 			Group: name, Message: fmt.Sprintf("offsets of the group %s are not copied: %s", name, messageOf(err)),
 			Hint: hintIfDenied(err, "DESCRIBE on the group"),
@@ -177,6 +181,10 @@ func (r *round) translateOffsets(g *sourceGroup) (saved group.Saved, isWhole boo
 		tp := kafka.TopicPartition{Topic: o.Topic, Partition: o.Partition}
 		end := r.ends[tp]
 		if end == nil {
+			// A failover that has just begun must not report that the topic has the offsets of this round.
+			if t := r.status.image.MirroredTopic(o.Topic); t.Mirror == r.name && t.State.IsReadOnly() {
+				isWhole = false
+			}
 			continue
 		}
 		p := r.status.of(tp)
@@ -213,13 +221,17 @@ type ImportFailure struct {
 	metadata.MirrorError
 	IsUsedLocally   bool `json:"usedLocally,omitempty"`
 	RunsOnlyLocally bool `json:"onlyLocally,omitempty"`
+	IsTooLate       bool `json:"tooLate,omitempty"`
 }
 
 func (f ImportFailure) err() error {
-	if f.RunsOnlyLocally {
+	switch {
+	case f.RunsOnlyLocally:
 		return group.ErrRunsOnlyLocally
-	} else if f.IsUsedLocally {
+	case f.IsUsedLocally:
 		return group.ErrUsedLocally
+	case f.IsTooLate:
+		return group.ErrNoLongerMirrored
 	}
 	return kafka.ResponseError(f.Code, f.Message)
 }
@@ -307,11 +319,12 @@ func (s *Service) ImportOffsets(ctx context.Context, args ImportArgs) (map[strin
 	for i, err := range errs {
 		if err != nil {
 			isUsed, isLocal := errors.Is(err, group.ErrUsedLocally), errors.Is(err, group.ErrRunsOnlyLocally)
+			isTooLate := errors.Is(err, group.ErrNoLongerMirrored)
 			if effectOf(err) == delays {
 				err = unavailable(err)
 			}
 			failure := metadata.MirrorError{Code: protocol.Code(err), Message: protocol.Message(err)}
-			failed[args.Groups[i].Group] = ImportFailure{failure, isUsed, isLocal}
+			failed[args.Groups[i].Group] = ImportFailure{failure, isUsed, isLocal, isTooLate}
 		}
 	}
 	return failed, nil
