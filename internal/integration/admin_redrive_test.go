@@ -252,7 +252,10 @@ func TestRedriveContinuesInItsSecondBatch(t *testing.T) {
 	withQueue(t, func(q *queueTest) {
 		q.addFailedJobs(2003)
 		q.redriveUntilCutOff(3, "EndTxn")
-		q.wantRedrive(allLetters, "3 2000 0", "jobs-0@3004", "read_committed never receive")
+		// The second batch notes the end offset 3003 or 3004, because the marker of the first one follows its EndTxn
+		// response.
+		q.wantRedrive(allLetters, "3 2000 0",
+			"1000 aborted records at or after jobs-0@300", "read_committed never receive")
 		q.wantRedrive(allLetters, "0 2003 0")
 		q.wantEachJobTwice(2003, fetch.Options{Uncommitted: true})
 	})
