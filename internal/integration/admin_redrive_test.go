@@ -112,8 +112,9 @@ var (
 	forcedLetters = admin.RedriveRequest{DeadLetterSelection: allLetters.DeadLetterSelection, Force: true}
 )
 
-// wantRedrive checks the numbers of redriven, skipped and refused letters, and parts of the error.
-func (q *queueTest) wantRedrive(req admin.RedriveRequest, counts string, problems ...string) {
+// wantRedrive checks the numbers of redriven, skipped and refused letters, and parts of the error. It returns the
+// text of the error.
+func (q *queueTest) wantRedrive(req admin.RedriveRequest, counts string, problems ...string) (message string) {
 	q.Helper()
 	result, err := q.admin.Redrive(q.Context(), req)
 	if fmt.Sprint(result) != "&{"+counts+"}" || err != nil && len(problems) == 0 {
@@ -124,6 +125,7 @@ func (q *queueTest) wantRedrive(req admin.RedriveRequest, counts string, problem
 			q.Errorf("got the error %v, want %q", err, problem)
 		}
 	}
+	return fmt.Sprint(err)
 }
 
 func (q *queueTest) wantStatuses(want string) {
@@ -254,8 +256,10 @@ func TestRedriveContinuesInItsSecondBatch(t *testing.T) {
 		q.redriveUntilCutOff(3, "EndTxn")
 		// The second batch notes the end offset 3003 or 3004, because the marker of the first one follows its EndTxn
 		// response.
-		q.wantRedrive(allLetters, "3 2000 0",
-			"1000 aborted records at or after jobs-0@300", "read_committed never receive")
+		got := q.wantRedrive(allLetters, "3 2000 0", "1000 aborted records", "read_committed never receive")
+		if !strings.Contains(got, "jobs-0@3003:") && !strings.Contains(got, "jobs-0@3004:") {
+			q.Errorf("got the error %s, want the start of the second batch", got)
+		}
 		q.wantRedrive(allLetters, "0 2003 0")
 		q.wantEachJobTwice(2003, fetch.Options{Uncommitted: true})
 	})
