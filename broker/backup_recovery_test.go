@@ -60,6 +60,11 @@ func (n *losingNode) replaceDisk() {
 	n.stop()
 	must.OK(n.t, n.disk.RemoveAll("/data"))
 	n.start()
+	n.electUncleanly()
+}
+
+// electUncleanly requests unclean elections until all partitions have a leader.
+func (n *losingNode) electUncleanly() {
 	client := n.admin()
 	must.Eventually(n.t, "all partitions have a leader", func() bool {
 		_, _ = client.ElectLeaders(n.t.Context(), kadm.ElectLiveReplica, nil)
@@ -256,7 +261,7 @@ func TestUncleanElectionRecoversTheOnlyReplicaOnAReplacedDisk(t *testing.T) {
 	checkContiguous(t, "orders", n.consume("orders", 6), 6)
 }
 
-func TestOldDiskThatReturnsAfterAnUncleanElectionIsReported(t *testing.T) {
+func TestOldDiskThatReturnsAfterAnUncleanElectionStaysOffline(t *testing.T) {
 	t.Parallel()
 	n := startLosingNode(t, []string{"metadata.log.dir=/metadata"})
 	n.createTopic("orders", 1, nil)
@@ -271,11 +276,28 @@ func TestOldDiskThatReturnsAfterAnUncleanElectionIsReported(t *testing.T) {
 		return dir == n.firstLog("orders").DirectoryID()
 	})
 	n.stop()
-	must.OK(t, n.disk.RemoveAll("/data"))
+	must.OK(t, n.disk.Rename("/data", "/new"))
 	must.OK(t, n.disk.Rename("/old", "/data"))
 	logged := logToFile(t, &n.cfg)
 	n.start()
-	if !strings.Contains(logged(), `are missing" partition=orders-0`) {
-		t.Errorf("the log does not name the partition:\n%s", logged())
+	if !strings.Contains(logged(), "accept the log with 'moldau partitions elect orders --unclean'") {
+		t.Errorf("the log does not say what to do:\n%s", logged())
 	}
+	if leader := n.broker.replicas.Image().Topic("orders").Partition(0).Leader; leader != kafka.NoNode {
+		t.Errorf("broker %d leads the partition with its old log", leader)
+	}
+
+	n.stop()
+	must.OK(t, n.disk.Rename("/data", "/old"))
+	must.OK(t, n.disk.Rename("/new", "/data"))
+	n.start()
+	checkContiguous(t, "orders", n.consume("orders", 2), 2)
+
+	n.stop()
+	must.OK(t, n.disk.RemoveAll("/data"))
+	must.OK(t, n.disk.Rename("/old", "/data"))
+	n.start()
+	n.electUncleanly()
+	n.produce("orders", 1, 2)
+	checkContiguous(t, "orders", n.consume("orders", 3), 3)
 }

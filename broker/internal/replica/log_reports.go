@@ -142,7 +142,7 @@ func (m *Manager) reportOffline(tp kafka.TopicPartition, topicID kafka.UUID, p *
 		return
 	}
 	report.State = logreport.Offline
-	if dir, _ := p.Directory(m.options.NodeID); m.options.Logs.IsLost(tp, topicID, dir) {
+	if dir, _ := p.Directory(m.options.NodeID); m.options.Logs.IsLost(tp, topicID, dir) || m.mayBeOutdated(tp, p) {
 		report.State = logreport.Lost
 	}
 	if m.reports.put(report) {

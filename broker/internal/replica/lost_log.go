@@ -30,6 +30,11 @@ func (m *Manager) openLog(
 	switch {
 	case isNew:
 		return logs.Create(tp, topicID, m.dirForNewReplica(tp, dir))
+	case m.mayBeOutdated(tp, p):
+		return nil, kafka.Errorf(kerr.KafkaStorageError, "the only replica of %v was last in a log directory that "+
+			"this broker no longer has (directory.id=%v), so the log that was found instead may lack records: add "+
+			"that directory to log.dirs again in place of the other one, or accept the log with "+
+			"'moldau partitions elect %s --unclean'", tp, dir, tp.Topic)
 	case !hasOtherCopy || !logs.IsLost(tp, topicID, dir):
 		return logs.Resume(tp, topicID, dir)
 	case p.Leader == self || p.Leader == kafka.NoNode || slices.Contains(p.ELR, self):
@@ -40,16 +45,17 @@ func (m *Manager) openLog(
 	return logs.Resume(tp, topicID, kafka.UnassignedDirectory)
 }
 
-// reportReturnedLog logs an error if the only replica of a partition was last in a log directory that this node lacks.
-// The log may have been moved by hand, so it is used. But it may also be from before an unclean election.
-func (m *Manager) reportReturnedLog(log *storage.Log, p *metadata.Partition) {
-	assigned, _ := p.Directory(m.options.NodeID)
-	if len(p.Replicas) == 1 && m.options.Logs.LacksDir(assigned) {
-		m.options.Logger.Error("The only replica of a partition is on another disk than before; any records that were "+
-			"written to that disk are missing", "partition", log.TopicPartition().String(), "dir", log.Dir(),
-			"formerDirectoryId", assigned.String(), "offset", int64(log.LogEndOffset()),
-			"hint", "unless you have copied the partition from that disk, stop the broker and attach the disk again")
-	}
+// mayBeOutdated reports whether this node has a log for the only replica of a partition, but lacks the log directory in
+// which that replica last was. The operator may have copied the log from there. But it may also be on an old disk, from
+// before an unclean election, and no other replica could show the difference.
+//
+// Differs from Kafka: if the only replica of a partition is found in another log directory, and the broker no longer
+// has the former one, the partition stays offline until an unclean election is requested. Kafka serves that log, even
+// if it is older than the records that it has acknowledged.
+func (m *Manager) mayBeOutdated(tp kafka.TopicPartition, p *metadata.Partition) bool {
+	dir, _ := p.Directory(m.options.NodeID)
+	_, hasLog := m.options.Logs.Log(tp)
+	return hasLog && len(p.Replicas) == 1 && m.options.Logs.LacksDir(dir)
 }
 
 // reportOfflineAsLost reports each replica without a usable log to the controller as being in a lost log directory

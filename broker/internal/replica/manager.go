@@ -340,7 +340,6 @@ func (m *Manager) getOrCreateReplica(
 	m.replicas[tp] = r
 	m.mu.Unlock()
 	if dir, _ := p.Directory(m.options.NodeID); dir != log.DirectoryID() {
-		m.reportReturnedLog(log, p)
 		m.assignments.add(r)
 	}
 	if future := m.options.Logs.Future(tp); future != nil {
