@@ -220,28 +220,89 @@ func TestShareGroupGetsItsSettingsWithItsFirstOffsets(t *testing.T) {
 	}
 }
 
+// queueStart returns the start offset of the share group "q" in a-0, or -1 if it has none.
+func (s *site) queueStart() int64 {
+	queue := &client.Group{Group: "q", Type: client.ShareGroup}
+	if o, ok := client.FetchProgress(s.t.Context(), s.Client(), queue)["q"].Offsets.Lookup("a", 0); ok {
+		return o.At
+	}
+	return -1
+}
+
+func (s *site) resetQueue(at int64) {
+	s.t.Helper()
+	must.Eventually(s.t, "the start offset moves", func() bool {
+		s.kadm.AlterShareGroupOffsets(s.t.Context(), "q", offsetInA(at))
+		return s.queueStart() == at
+	})
+}
+
+// syncFully runs a round that also copies the settings.
+func (s *site) syncFully() {
+	s.t.Helper()
+	must.Get(s.Client().Request(s.t.Context(), mirrortag.Sync.NewRequest(east)))(s.t)
+}
+
+const maxAgeKey = "moldau.share.record.max.age.ms"
+
+// startWithCopiedQueue returns a source with a copy of the standby's share group "q", which starts at offset 2 of 4.
+func startWithCopiedQueue(t *testing.T) (source, standby *site) {
+	source, standby = startFailedOverPair(t, "0", "1", "2", "3")
+	standby.setForGroup("q", maxAgeKey, "3600000")
+	standby.resetQueue(2)
+	source.follow(standby)
+	must.Eventually(t, "the start offset is copied", func() bool { return source.queueStart() == 2 })
+	source.promote()
+	standby.follow(source)
+	return source, standby
+}
+
+func TestOldCopyOfAShareGroupDoesNotUndoAReset(t *testing.T) {
+	source, standby := startWithCopiedQueue(t)
+	standby.syncFully()
+	if problems := standby.status().Sync.Problems; len(problems) > 0 {
+		t.Errorf("an equal copy causes the problems %+v", problems)
+	}
+	source.Broker(1).Restart()
+	standby.resetQueue(1)
+	standby.awaitProblem("has also consumed in this cluster")
+	if got := standby.queueStart(); got != 1 {
+		t.Errorf("the share group starts at %d, want 1", got)
+	}
+	source.resetQueue(3)
+	must.Eventually(t, "a reset makes the copy an original", func() bool { return standby.queueStart() == 3 })
+}
+
+func TestOldCopyOfAShareGroupDoesNotReplaceSettings(t *testing.T) {
+	source, standby := startWithCopiedQueue(t)
+	standby.setForGroup("q", maxAgeKey, "7200000")
+	standby.syncFully()
+	if got := standby.settingOfGroup("q", maxAgeKey); got != "7200000" {
+		t.Errorf("the copy has replaced the group's maximum age with %s", got)
+	}
+	standby.awaitProblem("keeps its settings")
+
+	worker := source.Client(kgo.ShareGroup("q"), kgo.ConsumeTopics("a"))
+	for len(worker.PollFetches(t.Context()).Records()) == 0 {
+	}
+	worker.Close()
+	must.Eventually(t, "a member makes the copy an original", func() bool {
+		return standby.settingOfGroup("q", maxAgeKey) == "3600000"
+	})
+}
+
 func TestShareGroupOfTheStandbyIsNotMovedBack(t *testing.T) {
 	source, standby := startPair(t)
 	source.Produce("a", "0", "1", "2", "3")
-	startOf := func(s *site) int64 {
-		queue := &client.Group{Group: "q", Type: client.ShareGroup}
-		return client.FetchProgress(t.Context(), s.Client(), queue)["q"].Offsets["a"][0].At
-	}
-	move := func(s *site, at int64) {
-		must.Eventually(t, "the start offset moves", func() bool {
-			s.kadm.AlterShareGroupOffsets(t.Context(), "q", offsetInA(at))
-			return startOf(s) == at
-		})
-	}
-	move(source, 2)
+	source.resetQueue(2)
 	standby.mirror(source)
-	must.Eventually(t, "the start offset is copied", func() bool { return startOf(standby) == 2 })
-	move(standby, 4)
+	must.Eventually(t, "the start offset is copied", func() bool { return standby.queueStart() == 2 })
+	standby.resetQueue(4)
 	standby.awaitProblem("has also consumed in this cluster")
-	move(source, 3) // Retention would move an old copy in the same way.
+	source.resetQueue(3) // Retention would move an old copy in the same way.
 	movedAtMs := time.Now().UnixMilli()
 	must.Eventually(t, "the next sync", func() bool { return standby.status().Sync.SyncedAtMs > movedAtMs })
-	if got := startOf(standby); got != 4 {
+	if got := standby.queueStart(); got != 4 {
 		t.Errorf("the share group starts at %d, want 4", got)
 	}
 	worker := standby.Client(kgo.ShareGroup("q"), kgo.ConsumeTopics("a"))
@@ -249,13 +310,13 @@ func TestShareGroupOfTheStandbyIsNotMovedBack(t *testing.T) {
 		return len(standby.status().Sync.Problems) == 0
 	})
 	standby.setForGroup("q", "share.isolation.level", "read_committed")
-	must.Get(standby.Client().Request(t.Context(), mirrortag.Sync.NewRequest(east)))(t)
+	standby.syncFully()
 	if got := standby.settingOfGroup("q", "share.isolation.level"); got != "read_committed" {
 		t.Errorf("the source has replaced the group's isolation level with %s", got)
 	}
 	worker.Close()
-	move(source, 1)
-	must.Eventually(t, "a reset in the source is copied", func() bool { return startOf(standby) == 1 })
+	source.resetQueue(1)
+	must.Eventually(t, "a reset in the source is copied", func() bool { return standby.queueStart() == 1 })
 }
 
 func TestFailbackWaitsForTheConsumersOfDiscardedRecords(t *testing.T) {

@@ -91,6 +91,9 @@ func shareProgressOf(g *kmsg.DescribeShareGroupOffsetsResponseGroup) Progress {
 				Err:    kerr.ErrorForCode(p.ErrorCode),
 			})
 			progress.shareLags[t.Topic][p.Partition] = p.Lag
+			if extension.Has(&t.UnknownTags, extension.MirroredOffsetTag) {
+				progress.Copies.Add(t.Topic, p.Partition)
+			}
 		}
 	}
 	return progress

@@ -25,7 +25,7 @@ import (
 var ErrUsedLocally = errors.New("the group has also consumed in this cluster, and has other offsets here")
 
 // ErrRunsOnlyLocally is an ErrUsedLocally that is no conflict, because the share group does not run in the source.
-var ErrRunsOnlyLocally = fmt.Errorf("%w, where it has members", ErrUsedLocally)
+var ErrRunsOnlyLocally = fmt.Errorf("%w, where it runs", ErrUsedLocally)
 
 // ErrNoLongerMirrored indicates that ImportMirrored has left out the offsets of a topic, for example because its
 // failover has begun.
@@ -148,25 +148,83 @@ func (o SavedOffset) partition() common.Partition {
 	return common.Partition{TopicID: o.TopicID, Index: o.Partition}
 }
 
-// importShareOffsets sets the start offsets of a share group where they differ. It moves an offset back only if the
-// group is known to run in the source.
+// importShareOffsets sets the start offsets of a share group where they differ, and marks their topics as copies. It
+// moves an offset back only if the group is known to run in the source. A copy never replaces the group's own offset.
 func (s *Service) importShareOffsets(ctx context.Context, saved Saved) error {
 	if len(saved.Offsets) > 0 && saved.Offsets[0].IsPassive && s.hasMembers(ctx, saved.Group) {
 		return ErrRunsOnlyLocally
 	}
-	current, offsets := s.shareSummariesOf(ctx, saved), map[common.Partition]int64{}
-	var conflict error
+	_, localCopies, err := s.SharePartitions(ctx, saved.Group)
+	if err != nil {
+		return err
+	}
+	current := s.shareSummariesOf(ctx, saved)
+	accepted, changed := map[common.Partition]int64{}, map[common.Partition]int64{}
+	ownTopics := map[kafka.UUID]bool{}
+	var conflict, kept error
 	for _, o := range saved.Offsets {
-		switch summary, ok := current[o.partition()]; {
-		case ok && summary.ErrorCode != 0 && kerr.IsRetriable(kerr.ErrorForCode(summary.ErrorCode)):
-			return kerr.ErrorForCode(summary.ErrorCode)
-		case ok && summary.ErrorCode == 0 && summary.StartOffset > int64(o.Offset) && o.IsPassive:
-			conflict = ErrUsedLocally
-		case !ok || summary.ErrorCode != 0 || summary.StartOffset != int64(o.Offset):
-			offsets[o.partition()] = int64(o.Offset)
+		local, ok := current[o.partition()]
+		if err := kerr.ErrorForCode(local.ErrorCode); kerr.IsRetriable(err) {
+			return err
+		}
+		exists := ok && local.ErrorCode == 0 && local.StartOffset >= 0
+		isOriginal := exists && o.IsCopy && !localCopies[o.TopicID]
+		isAhead := exists && local.StartOffset > int64(o.Offset)
+		switch {
+		case isAhead && (o.IsPassive || isOriginal), isOriginal && isResetBefore(local, o):
+			conflict, ownTopics[o.TopicID] = ErrUsedLocally, true
+		case isOriginal:
+			kept, ownTopics[o.TopicID] = ErrRunsOnlyLocally, true
+		case exists && local.StartOffset == int64(o.Offset):
+			accepted[o.partition()] = int64(o.Offset)
+		default:
+			accepted[o.partition()], changed[o.partition()] = int64(o.Offset), int64(o.Offset)
 		}
 	}
-	return cmp.Or(s.alterMirroredShareOffsets(ctx, saved.Group, offsets), conflict)
+	maps.DeleteFunc(accepted, func(p common.Partition, _ int64) bool {
+		return ownTopics[p.TopicID] || localCopies[p.TopicID]
+	})
+	return cmp.Or(s.storeShareCopies(ctx, saved.Group, changed, accepted), conflict, kept)
+}
+
+// isResetBefore reports whether a share group was reset to an offset before its copy. The copy may be ahead of the
+// start offset without that, because a mirror skips completed records, and raises the copy to the start of the log.
+func isResetBefore(original ShareSummary, copied SavedOffset) bool {
+	completedEnd := original.StartOffset + int64(max(original.DeliveryCompleteCount, 0))
+	return completedEnd < int64(copied.Offset) && !copied.IsLogStart
+}
+
+// storeShareCopies sets the changed start offsets, and marks the topics of newCopies as copies. It returns
+// ErrNoLongerMirrored if it has skipped a topic.
+func (s *Service) storeShareCopies(ctx context.Context, id string, changed, newCopies map[common.Partition]int64) error {
+	if len(changed) == 0 && len(newCopies) == 0 {
+		return nil
+	}
+	var skipped error
+	err := s.changeMirroredShareState(ctx, id, func(g *share.Group, now now) (*share.Job, error) {
+		isSkipped := func(p common.Partition, _ int64) bool {
+			topic := g.Env.Image.TopicByID(p.TopicID)
+			if topic == nil || g.Env.Image.MirroredTopic(topic.Name).State == mirrortag.Mirroring {
+				return false
+			}
+			skipped = ErrNoLongerMirrored
+			return true
+		}
+		maps.DeleteFunc(changed, isSkipped)
+		maps.DeleteFunc(newCopies, isSkipped)
+		if len(changed) == 0 && g.Size() > 0 {
+			return nil, nil // The offsets are equal, but they are no copy while the group has members.
+		}
+		job, err := g.AlterOffsets(now, changed)
+		if err == nil {
+			g.SetCopies(newCopies, true)
+		}
+		return job, err
+	})
+	if err != nil {
+		return err
+	}
+	return skipped
 }
 
 // hasMembers reports whether a group of this broker is known to have members.
@@ -182,13 +240,19 @@ func (s *Service) alterMirroredShareOffsets(ctx context.Context, id string, offs
 	if len(offsets) == 0 {
 		return nil
 	}
-	begin := func(g *share.Group, now now) (*share.Job, error) {
+	return s.changeMirroredShareState(ctx, id, func(g *share.Group, now now) (*share.Job, error) {
 		maps.DeleteFunc(offsets, func(p common.Partition, _ int64) bool {
 			topic := g.Env.Image.TopicByID(p.TopicID)
 			return topic != nil && !g.Env.Image.MirroredTopic(topic.Name).State.IsReadOnly()
 		})
 		return g.AlterOffsets(now, offsets)
-	}
+	})
+}
+
+// changeMirroredShareState executes the job that begin returns. The error is ErrUsedLocally if the group has members.
+func (s *Service) changeMirroredShareState(
+	ctx context.Context, id string, begin func(*share.Group, now) (*share.Job, error),
+) error {
 	outcome, err := s.changeShareState(ctx, kmsg.AlterShareGroupOffsets, id, begin)
 	if errors.Is(err, kerr.NonEmptyGroup) {
 		return ErrUsedLocally

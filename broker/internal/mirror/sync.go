@@ -215,15 +215,18 @@ func (r *round) run(ctx context.Context, status *mirrortag.SyncStatus, awaited f
 		isComplete = r.awaitEnds(ctx, awaited)
 	}
 	r.trackShareGroups()
-	// A new share group gets its settings before its offsets. Other settings are replaced only after the offsets have
-	// shown that the group does not belong to this cluster.
+	// A new share group gets its settings before its offsets, unless the source has only a copy. Other settings are
+	// replaced only after the offsets have shown that the group does not belong to this cluster.
 	isNew := map[string]bool{}
 	r.copyShareConfigs(ctx, func(name string, h *shareHistory) bool {
-		isNew[name] = !h.hasSettings && len(r.service.image().GroupConfig(name)) == 0
+		isNew[name] = !h.hasSettings && !h.isCopy && len(r.service.image().GroupConfig(name)) == 0
 		return isNew[name]
 	})
 	copied, isCurrent := r.copyGroups(ctx)
-	r.copyShareConfigs(ctx, func(name string, _ *shareHistory) bool { return r.isFull && !isNew[name] })
+	r.copyShareConfigs(ctx, func(name string, h *shareHistory) bool {
+		needsFirstSettings := h.isCopy && !h.isOriginalHere && !h.hasSettings
+		return needsFirstSettings || r.isFull && !isNew[name]
+	})
 	status.OffsetsAhead = !isComplete && (copied > 0 || status.OffsetsAhead)
 	if isCurrent {
 		status.SyncedAtMs, status.Groups = start.UnixMilli(), copied

@@ -149,6 +149,7 @@ func (r *round) copyGroups(ctx context.Context) (copied int, isCurrent bool) {
 	maps.Copy(failed, r.service.importGroups(ctx, ImportArgs{Groups: changed}))
 	for name, h := range r.shareGroups {
 		h.isLocal = failed[name] != nil
+		h.isOriginalHere = h.isCopy && errors.Is(failed[name], group.ErrUsedLocally)
 	}
 	for _, name := range sorts.SortedKeys(failed) {
 		err := failed[name]
@@ -199,10 +200,15 @@ func (r *round) translateOffsets(g *sourceGroup) (saved group.Saved, isWhole boo
 		case at != o.At:
 			o.At, o.LeaderEpoch = at, int32(kafka.NoLeaderEpoch)
 		}
+		isCopy := g.copies.Lookup(o.Topic, o.Partition)
+		isPassive := isCopy
+		if saved.IsShare {
+			isPassive = !r.shareGroups[saved.Group].isActive
+		}
 		saved.Offsets = append(saved.Offsets, group.SavedOffset{
 			TopicID: r.status.image.Topic(o.Topic).ID, Partition: o.Partition, Offset: kafka.Offset(o.At),
 			LeaderEpoch: kafka.LeaderEpoch(o.LeaderEpoch), Metadata: o.Metadata, IsLogStart: o.At == p.Start,
-			IsPassive: g.copies.Lookup(o.Topic, o.Partition) || saved.IsShare && !r.shareGroups[saved.Group].isActive,
+			IsPassive: isPassive, IsCopy: isCopy && saved.IsShare,
 		})
 	}
 	return saved, isWhole

@@ -72,6 +72,10 @@ type shareHistory struct {
 	isActive bool
 	// isLocal is true if the group may run in this cluster, because it has refused the offsets.
 	isLocal bool
+	// isCopy is true if the source reports that a mirror has copied offsets of the group to it.
+	isCopy bool
+	// isOriginalHere is true if the source has a copy, and the group of this cluster has kept its own offsets.
+	isOriginalHere bool
 	// hasSettings is true if the group's settings have been read once.
 	hasSettings bool
 }
@@ -85,6 +89,7 @@ func (r *round) trackShareGroups() {
 		}
 		h := cmp.Or(r.shareGroups[g.Group.Group], &shareHistory{starts: map[kafka.TopicPartition]int64{}})
 		h.isActive = h.isActive || g.err == nil && g.State != "Empty"
+		h.isCopy = len(g.copies) > 0
 		for _, o := range g.offsets {
 			tp := kafka.TopicPartition{Topic: o.Topic, Partition: o.Partition}
 			h.isActive, h.starts[tp] = h.isActive || o.At < h.starts[tp], o.At
@@ -120,7 +125,7 @@ func (r *round) copyShareConfigs(ctx context.Context, selects func(name string, 
 	topics := map[string][]string{}
 	for _, g := range r.groups {
 		name := g.Group.Group
-		if h := r.shareGroups[name]; h == nil || h.isLocal || !selects(name, h) {
+		if h := r.shareGroups[name]; h == nil || h.isLocal && !h.isOriginalHere || !selects(name, h) {
 			continue
 		}
 		for _, o := range g.offsets {
@@ -138,6 +143,13 @@ func (r *round) copyShareConfigs(ctx context.Context, selects func(name string, 
 	for _, name := range names {
 		resource, local := described[name], image.GroupConfig(name)
 		wanted := translateShareConfigs(local, resource.Configs)
+		err := cmp.Or(requestErr, sourceError(resource.ErrorCode))
+		if r.shareGroups[name].isOriginalHere {
+			if err == nil && r.isFull {
+				r.checkKeptSettings(name, local, wanted)
+			}
+			continue
+		}
 		if wanted[config.DeadLetterTopicKey] != "" && wanted[config.DeadLetterAuthorKey] == "" &&
 			r.service.opts.Config.Broker.HasAuthorizer {
 			wanted[config.DeadLetterAuthorKey] = mirrorAuthor(local, wanted, topics[name]).String()
@@ -145,7 +157,6 @@ func (r *round) copyShareConfigs(ctx context.Context, selects func(name string, 
 		if r.isFull {
 			r.checkDeadLetterTopic(name, wanted[config.DeadLetterTopicKey])
 		}
-		err := cmp.Or(requestErr, sourceError(resource.ErrorCode))
 		if err == nil && !maps.Equal(wanted, local) {
 			var found map[string]string
 			found, err = localTopics()
@@ -165,6 +176,27 @@ func (r *round) copyShareConfigs(ctx context.Context, selects func(name string, 
 			}, effectOf(err)})
 		}
 	}
+}
+
+// checkKeptSettings reports a problem if a share group's copy in the source has other settings than the group here.
+// The mirror cannot tell on which side they were changed.
+func (r *round) checkKeptSettings(group string, local, source map[string]string) {
+	if !maps.Equal(withoutAuthor(local), withoutAuthor(source)) {
+		r.fullProblems = append(r.fullProblems, problem{mirrortag.Problem{
+			Group: group,
+			Message: fmt.Sprintf("the share group %s keeps its settings, which differ from those of its unused copy "+
+				"in the source", group),
+			Hint: "if the group runs only in this cluster, delete it in the source or use --exclude-group; " +
+				"otherwise give it the same settings in both clusters",
+		}, harmless})
+	}
+}
+
+// withoutAuthor returns a copy of a group's settings without the dead-letter author.
+func withoutAuthor(settings map[string]string) map[string]string {
+	unsigned := maps.Clone(settings)
+	delete(unsigned, config.DeadLetterAuthorKey)
+	return unsigned
 }
 
 // translateShareConfigs returns the settings that a group has in the source. If they have no author, the local author
@@ -191,9 +223,7 @@ func translateShareConfigs(
 // mirrorAuthor returns the author of wanted settings that have none, for the topics that are being copied. While the
 // settings stay the same, it keeps the topics that have been promoted.
 func mirrorAuthor(local, wanted map[string]string, topics []string) config.Author {
-	unsigned := maps.Clone(local)
-	delete(unsigned, config.DeadLetterAuthorKey)
-	if maps.Equal(unsigned, wanted) {
+	if maps.Equal(withoutAuthor(local), wanted) {
 		topics = append(config.ParseAuthor(local[config.DeadLetterAuthorKey]).MirroredTopics(), topics...)
 		sorts.Sort(topics)
 	}

@@ -133,8 +133,9 @@ const MoveReasonTag = 20_030
 // credential, so that a user who was deleted and created again can be told from the earlier one.
 const UserCreatedTag = 20_111
 
-// MirroredOffsetTag is an empty tagged field of a committed offset in __consumer_offsets and in an OffsetFetch
-// response. It marks an offset that a mirror has copied from another cluster.
+// MirroredOffsetTag marks offsets that a mirror has copied from another cluster. It is an empty tagged field of a
+// committed offset in __consumer_offsets and in an OffsetFetch response, and of a topic in a DescribeShareGroupOffsets
+// response for all topics. In the record ShareGroupStatePartitionMetadata, it holds a compact array of topic IDs.
 const MirroredOffsetTag = 20_181
 
 // ShareStateTag is a tagged field of the records in __share_group_state, and of the requests that read and write them.

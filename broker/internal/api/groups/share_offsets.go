@@ -14,6 +14,7 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
 	"moldau.dev/moldau/internal/kafka/extension/observed"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
@@ -41,9 +42,12 @@ func (h *Handlers) DescribeShareGroupOffsets(
 		seen[requested.GroupID] = true
 		g := kmsg.DescribeShareGroupOffsetsResponseGroup{GroupID: requested.GroupID}
 		err := h.authorizeShareGroup(rc, kmsg.ACLOperationDescribe, g.GroupID)
+		var copies map[kafka.UUID]bool
 		if err == nil && requested.Topics == nil {
 			var scope observed.Scope
-			requested.Topics, scope.HasHiddenTopics, err = h.shareGroupTopics(ctx, rc, g.GroupID)
+			var partitions common.Assignment
+			partitions, copies, err = h.Groups.SharePartitions(ctx, g.GroupID)
+			requested.Topics, scope.HasHiddenTopics = h.describableTopics(rc, partitions)
 			scope.ReadsAborted = h.ShareIsolation(g.GroupID) == replica.ReadUncommitted
 			addScope(&requested.UnknownTags, &g.UnknownTags, scope)
 		}
@@ -51,16 +55,20 @@ func (h *Handlers) DescribeShareGroupOffsets(
 		if err == nil {
 			g.Topics = h.shareOffsets(ctx, rc, &requested)
 		}
+		for i, t := range g.Topics {
+			if copies[t.TopicID] {
+				g.Topics[i].UnknownTags.Set(extension.MirroredOffsetTag, nil)
+			}
+		}
 		resp.Groups = append(resp.Groups, g)
 	}
 	return resp, nil
 }
 
-// shareGroupTopics returns the topics of a share group that the client may describe.
-func (h *Handlers) shareGroupTopics(
-	ctx context.Context, rc *request.Context, id string,
-) (topics []kmsg.DescribeShareGroupOffsetsRequestGroupTopic, hasHidden bool, err error) {
-	partitions, err := h.Groups.SharePartitions(ctx, id)
+// describableTopics returns the topics of a share group's partitions that the client may describe.
+func (h *Handlers) describableTopics(
+	rc *request.Context, partitions common.Assignment,
+) (topics []kmsg.DescribeShareGroupOffsetsRequestGroupTopic, hasHidden bool) {
 	for topicID, indexes := range partitions.Topics() {
 		topic := h.Image().TopicByID(topicID)
 		if topic != nil && rc.Allows(kmsg.ACLOperationDescribe, request.Topic(topic.Name)) {
@@ -72,7 +80,7 @@ func (h *Handlers) shareGroupTopics(
 			hasHidden = true
 		}
 	}
-	return topics, hasHidden, err
+	return topics, hasHidden
 }
 
 type shareOffset = kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition

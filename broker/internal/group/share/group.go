@@ -116,6 +116,9 @@ func (g *Group) Heartbeat(
 		return nil, err
 	}
 	subscribed := g.update(now, clientID, clientHost, req)
+	if subscribed {
+		g.adoptSubscribedCopies()
+	}
 	uninitialized, unassigned := g.pendingPartitions()
 	changed := subscribed || g.Hash() != g.MetadataHash || unassigned && g.Epoch == g.AssignmentEpoch
 	if changed {

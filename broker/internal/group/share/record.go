@@ -4,6 +4,7 @@ import (
 	"moldau.dev/moldau/broker/internal/base/flex"
 	"moldau.dev/moldau/broker/internal/group/common"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
 )
 
 const (
@@ -92,7 +93,11 @@ func (v *current) Code(c *flex.Codec) {
 }
 
 // state lists the partitions for which the share coordinator has, or may have, state for the group.
-type state struct{ Initializing, Initialized, Deleting []stateTopic }
+type state struct {
+	Initializing, Initialized, Deleting []stateTopic
+	// Copies holds the result of Group.Copies.
+	Copies []kafka.UUID
+}
 
 type stateTopic struct {
 	ID   kafka.UUID
@@ -113,5 +118,7 @@ func (v *state) Code(c *flex.Codec) {
 			c.Tags()
 		})
 	}
-	c.Tags()
+	c.Tags(flex.Tagged(extension.MirroredOffsetTag, len(v.Copies) > 0, func() {
+		flex.Array(c, &v.Copies, len(kafka.UUID{}), c.UUID)
+	}))
 }

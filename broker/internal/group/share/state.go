@@ -180,7 +180,11 @@ func (g *Group) TopicsDeleted(time.Time, map[string]kafka.UUID) {
 }
 
 func (g *Group) writeState(initializing, initialized, deleting common.Assignment) {
-	next := (&state{g.withTopicNames(initializing), g.withTopicNames(initialized), g.withTopicNames(deleting)})
+	next := &state{
+		Initializing: g.withTopicNames(initializing), Initialized: g.withTopicNames(initialized),
+		Deleting: g.withTopicNames(deleting),
+	}
+	next.Copies = next.selectTopics(g.Copies())
 	if !common.EqualValues(next, g.state) {
 		g.Write(stateType, "", next)
 	}
