@@ -279,13 +279,31 @@ func TestOldDiskThatReturnsAfterAnUncleanElectionStaysOffline(t *testing.T) {
 	must.OK(t, n.disk.Rename("/data", "/new"))
 	must.OK(t, n.disk.Rename("/old", "/data"))
 	logged := logToFile(t, &n.cfg)
+	checkOffline := func() {
+		t.Helper()
+		if leader := n.broker.replicas.Image().Topic("orders").Partition(0).Leader; leader != kafka.NoNode {
+			t.Fatalf("broker %d leads the partition with its old log", leader)
+		}
+		if _, err := n.broker.replicas.Replica(kafka.TopicPartition{Topic: "orders"}); err == nil {
+			t.Fatal("the broker has opened the old log")
+		}
+	}
 	n.start()
+	checkOffline()
 	if !strings.Contains(logged(), "accept the log with 'moldau partitions elect orders --unclean'") {
 		t.Errorf("the log does not say what to do:\n%s", logged())
 	}
-	if leader := n.broker.replicas.Image().Topic("orders").Partition(0).Leader; leader != kafka.NoNode {
-		t.Errorf("broker %d leads the partition with its old log", leader)
-	}
+
+	// With both disks, the old log becomes a stray. It must not be restored when the new disk is gone again.
+	n.stop()
+	settings := n.cfg.Overrides
+	n.cfg.Overrides = append(slices.Clone(settings), "log.dirs=/data,/new")
+	n.start()
+	checkContiguous(t, "orders", n.consume("orders", 2), 2)
+	n.stop()
+	n.cfg.Overrides = settings
+	n.start()
+	checkOffline()
 
 	n.stop()
 	must.OK(t, n.disk.Rename("/data", "/old"))

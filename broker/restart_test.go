@@ -11,9 +11,14 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/nodehooks"
 )
 
 // blockReplication keeps a node from reaching other brokers after its next start, for as long as the result is true.
@@ -116,4 +121,62 @@ func TestRestartWaitsAreBounded(t *testing.T) {
 	c.start(0)
 	must.Eventually(t, "the lagging broker reports that it is ready", c.nodes[0].isReady)
 	c.nodes[1].stop()
+}
+
+func TestLastLiveReplicaNeedsAnUncleanElectionAfterADiskChange(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		removed string
+		wantEnd kafka.Offset
+	}{
+		"the log is on another disk":  {"/data", 3},
+		"the disk is empty":           {"/data", 0},
+		"only the partition has gone": {"/data/events-0", 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newTestCluster(t, 3, staticVoters, "metadata.log.dir=/metadata")
+			disk := memfs.New()
+			c.configs[0] = nodehooks.With(c.configs[0], nodehooks.Hooks{FS: disk})
+			c.start(0, 1, 2)
+			create := kmsg.NewCreateTopicsRequestTopic()
+			create.Topic, create.NumPartitions, create.ReplicationFactor = "events", -1, -1
+			create.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{1, 2}}}
+			request := kmsg.NewPtrCreateTopicsRequest()
+			request.Topics = append(request.Topics, create)
+			must.Eventually(t, "node 1 has the partition", func() error {
+				_, _ = request.RequestWith(t.Context(), c.nodes[0].client())
+				_, err := c.nodes[0].broker.replicas.Replica(eventsPartition)
+				return err
+			})
+			produceBatches(t, c.client(), "abc")
+			c.awaitISR(2)
+			c.nodes[1].stop()
+			c.nodes[1] = nil
+			c.awaitISR(1)
+			c.nodes[0].stop()
+			must.OK(t, disk.Rename(tt.removed, "/old"))
+			if tt.wantEnd > 0 {
+				_, err := Format(t.Context(), c.configs[0], FormatOptions{IgnoreFormatted: true})
+				must.OK(t, err)
+				must.OK(t, disk.Rename("/old/events-0", "/data/events-0"))
+			}
+			c.start(0)
+
+			replicas := c.nodes[0].broker.replicas
+			if _, err := replicas.Replica(eventsPartition); err == nil {
+				t.Fatal("the replica is online, although it may lack records")
+			}
+			admin := c.nodes[0].admin()
+			must.Eventually(t, "the unclean election succeeds", func() bool {
+				_, _ = admin.ElectLeaders(t.Context(), kadm.ElectLiveReplica, nil)
+				_, err := replicas.Replica(eventsPartition)
+				return err == nil && replicas.Image().Partition(eventsPartition).Leader == 1
+			})
+			if end := c.nodes[0].firstLog("events").LogEndOffset(); end != tt.wantEnd {
+				t.Errorf("the log ends at %d, want %d", end, tt.wantEnd)
+			}
+			produceBatches(t, c.nodes[0].client(), "d")
+		})
+	}
 }

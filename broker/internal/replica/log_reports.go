@@ -142,8 +142,10 @@ func (m *Manager) reportOffline(tp kafka.TopicPartition, topicID kafka.UUID, p *
 		return
 	}
 	report.State = logreport.Offline
-	if dir, _ := p.Directory(m.options.NodeID); m.options.Logs.IsLost(tp, topicID, dir) || m.mayBeOutdated(tp, p) {
+	if dir, _ := p.Directory(m.options.NodeID); m.options.Logs.IsLost(tp, topicID, dir) {
 		report.State = logreport.Lost
+	} else if end, isDisplaced := m.findDisplacedLog(tp, topicID, p); isDisplaced {
+		report.State, report.LogEndOffset = logreport.Lost, end
 	}
 	if m.reports.put(report) {
 		m.publishLogReport(report)

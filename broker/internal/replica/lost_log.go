@@ -27,17 +27,20 @@ func (m *Manager) openLog(
 		otherDir, _ := p.Directory(id)
 		return id != self && otherDir != kafka.LostDirectory
 	})
-	switch {
+	canReplicate := p.Leader != self && p.Leader != kafka.NoNode && !slices.Contains(p.ELR, self)
+	isElectedWithoutLog := p.Leader == self && dir == kafka.UnassignedDirectory &&
+		p.LeaderRecoveryState == metadata.LeaderRecovering
+	switch _, isDisplaced := m.findDisplacedLog(tp, topicID, p); {
 	case isNew:
 		return logs.Create(tp, topicID, m.dirForNewReplica(tp, dir))
-	case m.mayBeOutdated(tp, p):
-		return nil, kafka.Errorf(kerr.KafkaStorageError, "the only replica of %v was last in a log directory that "+
-			"this broker no longer has (directory.id=%v), so the log that was found instead may lack records: add "+
-			"that directory to log.dirs again in place of the other one, or accept the log with "+
+	case isDisplaced && !canReplicate:
+		return nil, kafka.Errorf(kerr.KafkaStorageError, "the log of %v may be outdated, because it was last on a "+
+			"disk that is missing from log.dirs (directory.id=%v in its meta.properties), and no other replica is "+
+			"the leader: attach that disk or start the other replicas, or else accept the log with "+
 			"'moldau partitions elect %s --unclean'", tp, dir, tp.Topic)
-	case !hasOtherCopy || !logs.IsLost(tp, topicID, dir):
+	case !hasOtherCopy || isElectedWithoutLog || !logs.IsLost(tp, topicID, dir):
 		return logs.Resume(tp, topicID, dir)
-	case p.Leader == self || p.Leader == kafka.NoNode || slices.Contains(p.ELR, self):
+	case !canReplicate:
 		return nil, kafka.Errorf(kerr.KafkaStorageError, "the log of %v is missing from all log.dirs, and no other "+
 			"replica is the leader, so it cannot be replicated: "+
 			"start the other replicas or restore the disk; 'moldau cluster status' shows what is missing", tp)
@@ -45,17 +48,20 @@ func (m *Manager) openLog(
 	return logs.Resume(tp, topicID, kafka.UnassignedDirectory)
 }
 
-// mayBeOutdated reports whether this node has a log for the only replica of a partition, but lacks the log directory in
-// which that replica last was. The operator may have copied the log from there. But it may also be on an old disk, from
-// before an unclean election, and no other replica could show the difference.
+// findDisplacedLog reports whether this node has a log of the partition, but lacks the log directory in which its
+// replica last was. It also returns the log's end offset. The operator may have copied the log from that directory. But
+// the log may also be on an old disk that has returned, so it counts as lost.
 //
-// Differs from Kafka: if the only replica of a partition is found in another log directory, and the broker no longer
-// has the former one, the partition stays offline until an unclean election is requested. Kafka serves that log, even
-// if it is older than the records that it has acknowledged.
-func (m *Manager) mayBeOutdated(tp kafka.TopicPartition, p *metadata.Partition) bool {
-	dir, _ := p.Directory(m.options.NodeID)
-	_, hasLog := m.options.Logs.Log(tp)
-	return hasLog && len(p.Replicas) == 1 && m.options.Logs.LacksDir(dir)
+// Differs from Kafka: if a replica is found in another log directory, and the broker no longer has the former one, the
+// replica stays offline until another replica leads, or until an unclean election is requested. Kafka may elect it,
+// even if its log is older than the records that it has acknowledged.
+func (m *Manager) findDisplacedLog(
+	tp kafka.TopicPartition, topicID kafka.UUID, p *metadata.Partition,
+) (end kafka.Offset, found bool) {
+	if dir, _ := p.Directory(m.options.NodeID); !m.options.Logs.LacksDir(dir) {
+		return 0, false
+	}
+	return m.options.Logs.FindLog(tp, topicID)
 }
 
 // reportOfflineAsLost reports each replica without a usable log to the controller as being in a lost log directory
@@ -69,8 +75,12 @@ func (m *Manager) reportOfflineAsLost(ctx context.Context) {
 		if p == nil || len(p.Replicas) == 1 || !isRequiredOrElectable(p, self) || len(lost.Topics) == maxAssignments {
 			continue
 		}
+		topicID := image.Topic(tp.Topic).ID
+		if _, isDisplaced := m.findDisplacedLog(tp, topicID, p); isDisplaced {
+			continue // The assigned directory is the only evidence that the log may be outdated.
+		}
 		lost.Topics = append(lost.Topics, kmsg.AssignReplicasToDirsRequestDirectoryTopic{
-			TopicID:    image.Topic(tp.Topic).ID,
+			TopicID:    topicID,
 			Partitions: []kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{{Partition: tp.Partition}},
 		})
 	}

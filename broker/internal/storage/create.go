@@ -75,6 +75,20 @@ func (m *Manager) IsLost(tp kafka.TopicPartition, topicID, dirID kafka.UUID) boo
 		slices.ContainsFunc(m.dirs, func(d *logDir) bool { return d.missingLogs[tp] > 0 })
 }
 
+// FindLog reports whether this node has a log or a restorable stray log of the partition, and returns its end offset.
+func (m *Manager) FindLog(tp kafka.TopicPartition, topicID kafka.UUID) (end kafka.Offset, found bool) {
+	m.creating.Lock()
+	defer m.creating.Unlock()
+	if l, ok := m.Log(tp); ok && !l.isUnused() {
+		return l.LogEndOffset(), true
+	}
+	if s, ok := m.findStray(tp, topicID); ok {
+		return s.LogEndOffset, true
+	}
+	_, found = m.Log(tp)
+	return 0, found
+}
+
 // LacksDir reports whether dirID identifies a log directory that this node does not have, not even offline.
 func (m *Manager) LacksDir(dirID kafka.UUID) bool {
 	return !isReserved(dirID) && !slices.ContainsFunc(m.dirs, func(d *logDir) bool { return d.id == dirID })

@@ -102,18 +102,26 @@ func (c *Core) electLeader(name string, id int32, electionType int8) (metadata.R
 	return record, nil
 }
 
-// giveUpLostLog makes the only replica of a partition electable with an empty log, if its broker has reported that the
-// log is lost. No other replica could lead, so the partition would stay offline after the replacement of a disk.
+// giveUpLostLog chooses a replica whose broker has reported that its log is lost, if no live replica has a usable log.
+// The partition would otherwise stay offline after the replacement of a disk. The replica starts with an empty log, or
+// with one that its broker has found on another disk. The longest such log is preferred.
 //
-// Differs from Kafka: a requested unclean election starts a partition with one replica again if its broker no longer
-// has the log directory. In Kafka, the election fails.
+// Differs from Kafka: a requested unclean election starts a partition again if its live brokers no longer have its log
+// directories. In Kafka, the election fails.
 func (p *partitionChange) giveUpLostLog() {
-	if len(p.replicas) != 1 {
-		return
+	r := p.newRecovery()
+	var best *logreport.Report
+	var chosen kafka.NodeID
+	for _, id := range filter(p.replicas, p.isLive) {
+		switch report := r.report(id); {
+		case report == nil, report.IsOpen():
+			return
+		case report.State == logreport.Lost && (best == nil || report.LogEndOffset > best.LogEndOffset):
+			best, chosen = report, id
+		}
 	}
-	only := p.replicas[0]
-	if report := p.newRecovery().report(only); report != nil && report.State == logreport.Lost {
-		p.directories[only] = kafka.UnassignedDirectory
+	if best != nil {
+		p.directories[chosen], p.lastResort = kafka.UnassignedDirectory, []kafka.NodeID{chosen}
 		p.isr, p.elr, p.uncleanShutdown = nil, nil, p.replicas // The election must count as unclean.
 	}
 }

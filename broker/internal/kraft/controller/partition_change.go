@@ -48,6 +48,8 @@ type partitionChange struct {
 	elr, lastKnownELR, formerISR    []kafka.NodeID
 	recovery                        metadata.LeaderRecoveryState
 	directories                     map[kafka.NodeID]kafka.UUID
+	// lastResort is empty, or holds the replica that giveUpLostLog has chosen as the leader.
+	lastResort []kafka.NodeID
 }
 
 // newPartitionChange returns a partitionChange whose target state is initialized to the partition's current state. Its
@@ -217,6 +219,8 @@ func (p *partitionChange) electLeader() (leader kafka.NodeID, unclean bool) {
 	}
 	recovery, leader := p.newRecovery(), kafka.NoNode
 	switch {
+	case len(p.lastResort) > 0:
+		return p.lastResort[0], true
 	case p.election == electUnclean:
 		leader = recovery.uncleanLeader()
 	case p.elrEnabled && len(p.isr) == 0:

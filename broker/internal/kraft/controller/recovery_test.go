@@ -174,6 +174,19 @@ func TestStaleReplicaNeedsUncleanElectionAfterLeaderLosesLog(t *testing.T) {
 	o.expectLeader(3)
 }
 
+func TestUncleanElectionChoosesAmongLostLogsIfNoLogIsUsable(t *testing.T) {
+	o := newOutage(t, 1)
+	o.crash(1, 2, 3)
+	o.restart(1, logOf(logreport.Lost, 0))
+	o.restart(2, logOf(logreport.Lost, 100))
+	o.expectLeader(kafka.NoNode)
+	o.operations()["elect-leaders"](`{"ElectionType": 1, "Topics": [{"Topic": "t", "Partitions": [0]}]}`)
+	o.expectLeader(2)
+	if o.partition().LeaderRecoveryState != metadata.LeaderRecovering {
+		t.Errorf("the election does not count as unclean: %s", show(o.partition()))
+	}
+}
+
 func TestUncleanElectionChoosesLiveReplicaWithMostCompleteLog(t *testing.T) {
 	for operation, request := range map[string]string{
 		"elect-leaders": `{"ElectionType": 1, "Topics": [{"Topic": "t", "Partitions": [0]}]}`,

@@ -59,7 +59,8 @@ type Report struct {
 	PartitionEpoch kafka.PartitionEpoch
 	State          State
 	// LogEndOffset and Epochs are set for a log that is open. Epochs holds the last MaxEpochs leader epochs that
-	// have records in the log, in rising order. It is empty if the log has no records.
+	// have records in the log, in rising order. It is empty if the log has no records. A Lost report has the
+	// LogEndOffset of a log that the broker has found on another disk, or 0.
 	LogEndOffset kafka.Offset
 	Epochs       []Epoch
 }
