@@ -278,14 +278,11 @@ func TestOldCopyOfAShareGroupDoesNotReplaceSettings(t *testing.T) {
 	standby.setForGroup("q", maxAgeKey, "7200000")
 	standby.syncFully()
 	if got := standby.settingOfGroup("q", maxAgeKey); got != "7200000" {
-		t.Errorf("the copy has replaced the group's maximum age with %s", got)
+		t.Fatalf("the copy has replaced the group's maximum age with %s", got)
 	}
 	standby.awaitProblem("keeps its settings")
 
-	worker := source.Client(kgo.ShareGroup("q"), kgo.ConsumeTopics("a"))
-	for len(worker.PollFetches(t.Context()).Records()) == 0 {
-	}
-	worker.Close()
+	source.finishQueue(4).Close()
 	must.Eventually(t, "a member makes the copy an original", func() bool {
 		return standby.settingOfGroup("q", maxAgeKey) == "3600000"
 	})
@@ -299,24 +296,115 @@ func TestShareGroupOfTheStandbyIsNotMovedBack(t *testing.T) {
 	must.Eventually(t, "the start offset is copied", func() bool { return standby.queueStart() == 2 })
 	standby.resetQueue(4)
 	standby.awaitProblem("has also consumed in this cluster")
-	source.resetQueue(3) // Retention would move an old copy in the same way.
-	movedAtMs := time.Now().UnixMilli()
-	must.Eventually(t, "the next sync", func() bool { return standby.status().Sync.SyncedAtMs > movedAtMs })
+	source.resetQueue(3)
+	standby.setForGroup("q", "share.isolation.level", "read_committed")
+	standby.syncFully()
 	if got := standby.queueStart(); got != 4 {
 		t.Errorf("the share group starts at %d, want 4", got)
 	}
-	worker := standby.Client(kgo.ShareGroup("q"), kgo.ConsumeTopics("a"))
-	must.Eventually(t, "a group that runs only in the standby is no problem", func() bool {
-		return len(standby.status().Sync.Problems) == 0
-	})
-	standby.setForGroup("q", "share.isolation.level", "read_committed")
-	standby.syncFully()
 	if got := standby.settingOfGroup("q", "share.isolation.level"); got != "read_committed" {
 		t.Errorf("the source has replaced the group's isolation level with %s", got)
 	}
+}
+
+func TestShareGroupThatRunsOnlyInTheStandbyIsNoProblem(t *testing.T) {
+	_, standby := startWithCopiedQueue(t)
+	check := func(when string) {
+		standby.syncFully()
+		if problems := standby.status().Sync.Problems; len(problems) > 0 || standby.queueStart() != 4 {
+			t.Errorf("%s, the group starts at %d, with the problems %+v", when, standby.queueStart(), problems)
+		}
+	}
+	worker := standby.finishQueue(4)
+	check("with a member")
 	worker.Close()
-	source.resetQueue(1)
-	must.Eventually(t, "a reset in the source is copied", func() bool { return standby.queueStart() == 1 })
+	check("without members")
+}
+
+// finishQueue consumes with the share group "q" until its start offset in a-0 is end.
+func (s *site) finishQueue(end int64) *kgo.Client {
+	s.t.Helper()
+	worker := s.Client(kgo.ShareGroup("q"), kgo.ConsumeTopics("a"))
+	for last := int64(-1); last < end-1; {
+		for _, r := range worker.PollFetches(s.t.Context()).Records() {
+			r.Ack(kgo.AckAccept)
+			last = r.Offset
+		}
+	}
+	must.OK(s.t, worker.FlushAcks(s.t.Context()))
+	must.Eventually(s.t, "the records are complete", func() bool { return s.queueStart() == end })
+	return worker
+}
+
+// startWithFailedOverQueue returns two writable clusters in which the share group "q" starts at offset 3 of the topics
+// "a" and "b". The group has not run in the active cluster yet.
+func startWithFailedOverQueue(t *testing.T) (old, active *site) {
+	old, active = startPair(t)
+	old.CreateTopic("b", 1)
+	old.Produce("a", "0", "1", "2", "3")
+	old.setForGroup("q", maxAgeKey, "3600000")
+	old.resetQueue(3)
+	must.Eventually(t, "the group has an offset in b", func() bool {
+		altered, err := old.kadm.AlterShareGroupOffsets(t.Context(), "q", kadm.Offsets{"b": {0: {Topic: "b"}}})
+		return err == nil && altered.Error() == nil
+	})
+	active.mirror(old)
+	must.Eventually(t, "the start offset is copied", func() bool { return active.queueStart() == 3 })
+	active.syncFully()
+	active.failover()
+	return old, active
+}
+
+func TestFailbackCopiesAShareGroupThatHasUsedOneOfItsTopics(t *testing.T) {
+	old, active := startWithFailedOverQueue(t)
+	active.resetQueue(1)
+	active.setForGroup("q", maxAgeKey, "7200000")
+	old.follow(active)
+	old.promote()
+	if start, age := old.queueStart(), old.settingOfGroup("q", maxAgeKey); start != 1 || age != "7200000" {
+		t.Errorf("the group starts at %d and has the maximum age %s, want those of the other cluster", start, age)
+	}
+}
+
+func TestFailbackKeepsAShareGroupThatIsAheadOfItsUnusedCopy(t *testing.T) {
+	old, active := startWithFailedOverQueue(t)
+	old.resetQueue(4)
+	old.follow(active)
+	old.promote()
+	if got := old.queueStart(); got != 4 {
+		t.Errorf("the share group starts at %d, want 4", got)
+	}
+}
+
+func TestShareGroupKeepsItsSettingsWithoutComparableOffsets(t *testing.T) {
+	for name, remove := range map[string]func(t *testing.T, source, standby *site){
+		"its offsets are deleted": func(t *testing.T, _, standby *site) {
+			must.Get(standby.kadm.DeleteShareGroupOffsets(t.Context(), "q", "a"))(t)
+		},
+		"the partition is halted": func(t *testing.T, source, standby *site) {
+			source.Produce("a", "lost")
+			standby.awaitEnd("a", 5)
+			source.Broker(1).PowerFailure()
+			source.Broker(1).Start()
+			must.Eventually(t, "the partition halts", func() bool {
+				return standby.status().Topics[0].Partitions[0].Halt != ""
+			})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			source, standby := startWithCopiedQueue(t)
+			source.Broker(1).Restart() // This syncs the marks.
+			standby.setForGroup("q", maxAgeKey, "7200000")
+			remove(t, source, standby)
+			for range 2 {
+				standby.syncFully()
+			}
+			if got := standby.settingOfGroup("q", maxAgeKey); got != "7200000" {
+				t.Fatalf("the copy has replaced the group's maximum age with %s", got)
+			}
+			standby.awaitProblem("keeps its settings")
+		})
+	}
 }
 
 func TestFailbackWaitsForTheConsumersOfDiscardedRecords(t *testing.T) {
@@ -773,6 +861,12 @@ func TestFailbackRefusesTheActiveClusterAfterAnUndoneFailover(t *testing.T) {
 // With patterns, a wildcard is copied as one ACL for each group. Without that ACL, a failover would lock the group out.
 func TestNewGroupGetsItsACLsNoLaterThanItsOffsets(t *testing.T) {
 	t.Parallel()
+	t.Run("with patterns", func(t *testing.T) { checkACLsOfNewGroups(t, []string{"local"}) })
+	t.Run("without patterns", func(t *testing.T) { checkACLsOfNewGroups(t, nil) })
+}
+
+func checkACLsOfNewGroups(t *testing.T, excluded []string) {
+	t.Parallel()
 	secured := []string{
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
 	}
@@ -783,10 +877,15 @@ func TestNewGroupGetsItsACLsNoLaterThanItsOffsets(t *testing.T) {
 		ResourcePatternType(kadm.ACLPatternLiteral)
 	must.Get(source.kadm.CreateACLs(t.Context(), everyGroup))(t)
 	spec := source.spec()
-	spec.ACLs, spec.Groups.Exclude, spec.SyncIntervalMs = true, []string{"local"}, 100
+	spec.ACLs, spec.Groups.Exclude, spec.SyncIntervalMs = true, excluded, 100
 	must.OK(t, standby.admin.PutMirror(t.Context(), mirrortag.PutArgs{Spec: *spec, Create: true}))
 
 	for _, group := range []string{"first", "second", "third"} {
+		if excluded == nil { // The wildcard is copied as it is.
+			own := kadm.NewACLs().Allow("User:app").Groups(group).Operations(kadm.OpRead).
+				ResourcePatternType(kadm.ACLPatternLiteral)
+			must.Get(source.kadm.CreateACLs(t.Context(), own))(t)
+		}
 		source.commit(group, 1)
 		standby.awaitOffset(group, 1)
 		filter := kadm.NewACLs().Allow("User:app").AllowHosts().Groups(group).Operations(kadm.OpRead).

@@ -35,11 +35,9 @@ type SavedOffset struct {
 	// ShareState holds a share group's totals and the states of its records from Offset on. It is nil for a group whose
 	// state is like Kafka's. During a back-off, millions of those records can be complete.
 	ShareState *sharestate.State `json:"-"`
-	// IsPassive is set by a mirror that has no evidence that the group runs in its source. The offset of a consumer
-	// group is then itself a copy from a mirror, and that of a share group has not been seen to change.
+	// IsPassive is set by a mirror if the offset in its source is itself a copy from a mirror, which the group has not
+	// used there.
 	IsPassive bool `json:",omitempty"`
-	// IsCopy is set by a mirror if the start offset of a share group in its source is itself a copy from a mirror.
-	IsCopy bool `json:",omitempty"`
 	// IsLogStart is set by a mirror if the offset is the start of the local log, so that it skips no record.
 	IsLogStart bool `json:",omitempty"`
 }

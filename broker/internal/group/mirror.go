@@ -24,8 +24,9 @@ import (
 // ErrUsedLocally indicates that ImportMirrored has left out offsets because the group also consumes in this cluster.
 var ErrUsedLocally = errors.New("the group has also consumed in this cluster, and has other offsets here")
 
-// ErrRunsOnlyLocally is an ErrUsedLocally that is no conflict, because the share group does not run in the source.
-var ErrRunsOnlyLocally = fmt.Errorf("%w, where it runs", ErrUsedLocally)
+// ErrRunsOnlyLocally indicates that a share group has kept its own offsets without a conflict, for example because the
+// source has only a copy of them. The group must keep its settings too. The error wraps ErrUsedLocally.
+var ErrRunsOnlyLocally = fmt.Errorf("%w, without a conflict", ErrUsedLocally)
 
 // ErrNoLongerMirrored indicates that ImportMirrored has left out the offsets of a topic, for example because its
 // failover has begun.
@@ -42,7 +43,7 @@ func (s *Service) ImportMirrored(ctx context.Context, saved Saved) error {
 	if len(saved.Group) > math.MaxInt16 || slices.ContainsFunc(saved.Offsets, isTooLong) {
 		return kerr.OffsetMetadataTooLarge // The record could not be read again.
 	}
-	if saved.IsShare {
+	if saved.IsShare && len(saved.Offsets) > 0 {
 		return s.importShareOffsets(ctx, saved)
 	}
 	var conflict, skipped error
@@ -148,76 +149,124 @@ func (o SavedOffset) partition() common.Partition {
 	return common.Partition{TopicID: o.TopicID, Index: o.Partition}
 }
 
-// importShareOffsets sets the start offsets of a share group where they differ, and marks their topics as copies. It
-// moves an offset back only if the group is known to run in the source. A copy never replaces the group's own offset.
-func (s *Service) importShareOffsets(ctx context.Context, saved Saved) error {
-	if len(saved.Offsets) > 0 && saved.Offsets[0].IsPassive && s.hasMembers(ctx, saved.Group) {
-		return ErrRunsOnlyLocally
+// localShareGroup is what this cluster knows about a share group that a mirror is about to change.
+type localShareGroup struct {
+	image     *metadata.Image
+	origins   map[kafka.UUID]share.Origin
+	isInUse   map[kafka.UUID]bool
+	summaries map[common.Partition]ShareSummary
+}
+
+func (s *Service) readLocalShareGroup(ctx context.Context, saved Saved) (localShareGroup, error) {
+	local := localShareGroup{isInUse: map[kafka.UUID]bool{}}
+	errs := s.read(ctx, []kafka.TopicPartition{s.runtime.PartitionOf(saved.Group)}, func(_ int, shard *Shard) {
+		local.image = shard.modern.Image
+		g, err := find[*share.Group](shard, share.Kind, saved.Group)
+		if err != nil {
+			return
+		}
+		local.origins = g.Origins()
+		for _, o := range saved.Offsets {
+			topic := local.image.TopicByID(o.TopicID)
+			local.isInUse[o.TopicID] = topic != nil && g.Subscribed(topic.Name)
+		}
+	})
+	if errs[0] != nil {
+		return local, s.clientError(kmsg.AlterShareGroupOffsets, errs[0])
 	}
-	_, localCopies, err := s.SharePartitions(ctx, saved.Group)
+	local.summaries = s.shareSummariesOf(ctx, saved)
+	for _, summary := range local.summaries {
+		if err := kerr.ErrorForCode(summary.ErrorCode); kerr.IsRetriable(err) {
+			return local, err
+		}
+	}
+	return local, nil
+}
+
+// edit describes the change of a start offset like that of a committed offset, so that the same rules apply to both.
+func (g *localShareGroup) edit(o SavedOffset) offsetEdit {
+	summary, ok := g.summaries[o.partition()]
+	origin := g.origins[o.TopicID]
+	e := offsetEdit{
+		old: offset.Committed{
+			Offset: kafka.Offset(summary.StartOffset), IsMirrored: origin.IsCopy, CommitTimestamp: origin.UsedAtMs,
+		},
+		next:    offset.Committed{Offset: o.Offset},
+		exists:  ok && summary.ErrorCode == 0 && summary.StartOffset >= 0,
+		isInUse: g.isInUse[o.TopicID], isCopy: o.IsPassive, isLogStart: o.IsLogStart,
+	}
+	if topic := g.image.TopicByID(o.TopicID); topic != nil {
+		e.topic = g.image.MirroredTopic(topic.Name)
+	}
+	// A mirror copies the end of a partition whose records are all complete. Such a copy equals its original.
+	if e.isCopy && e.old.Offset < o.Offset {
+		e.old.Offset = min(o.Offset, e.old.Offset+kafka.Offset(max(summary.DeliveryCompleteCount, 0)))
+	}
+	return e
+}
+
+// importShareOffsets sets the start offsets of a share group where they differ, and marks their topics as copies. If
+// the source has only a copy of the group's own offsets, the topic stays the group's own.
+func (s *Service) importShareOffsets(ctx context.Context, saved Saved) error {
+	local, err := s.readLocalShareGroup(ctx, saved)
 	if err != nil {
 		return err
 	}
-	current := s.shareSummariesOf(ctx, saved)
-	accepted, changed := map[common.Partition]int64{}, map[common.Partition]int64{}
-	ownTopics := map[kafka.UUID]bool{}
-	var conflict, kept error
+	// The group's offsets may have been deleted, but its settings show that it belongs to this cluster.
+	hasOnlySettings := len(local.origins) == 0 && len(local.image.GroupConfig(saved.Group)) > 0
+	changed, isOwn := map[common.Partition]int64{}, map[kafka.UUID]bool{}
+	var conflict error
 	for _, o := range saved.Offsets {
-		local, ok := current[o.partition()]
-		if err := kerr.ErrorForCode(local.ErrorCode); kerr.IsRetriable(err) {
-			return err
+		e := local.edit(o)
+		keepsLocal, isConflict := e.weighLocalOffset()
+		switch isSame := e.exists && e.old.Offset == o.Offset; {
+		case isSame:
+			keepsLocal = e.isInUse
+		case isConflict:
+			conflict = ErrUsedLocally
+		case !keepsLocal:
+			changed[o.partition()] = int64(o.Offset)
 		}
-		exists := ok && local.ErrorCode == 0 && local.StartOffset >= 0
-		isOriginal := exists && o.IsCopy && !localCopies[o.TopicID]
-		isAhead := exists && local.StartOffset > int64(o.Offset)
-		switch {
-		case isAhead && (o.IsPassive || isOriginal), isOriginal && isResetBefore(local, o):
-			conflict, ownTopics[o.TopicID] = ErrUsedLocally, true
-		case isOriginal:
-			kept, ownTopics[o.TopicID] = ErrRunsOnlyLocally, true
-		case exists && local.StartOffset == int64(o.Offset):
-			accepted[o.partition()] = int64(o.Offset)
-		default:
-			accepted[o.partition()], changed[o.partition()] = int64(o.Offset), int64(o.Offset)
+		isOriginal := e.isCopy && !e.old.IsMirrored && (e.exists || hasOnlySettings)
+		isOwn[o.TopicID] = isOwn[o.TopicID] || keepsLocal || isOriginal
+	}
+	newCopies, kept := map[kafka.UUID]bool{}, ErrRunsOnlyLocally
+	for id, own := range isOwn {
+		if !own {
+			kept = nil
+		}
+		if !own && !local.origins[id].IsCopy {
+			newCopies[id] = true
 		}
 	}
-	maps.DeleteFunc(accepted, func(p common.Partition, _ int64) bool {
-		return ownTopics[p.TopicID] || localCopies[p.TopicID]
-	})
-	return cmp.Or(s.storeShareCopies(ctx, saved.Group, changed, accepted), conflict, kept)
+	return cmp.Or(s.storeShareCopies(ctx, saved.Group, changed, newCopies), conflict, kept)
 }
 
-// isResetBefore reports whether a share group was reset to an offset before its copy. The copy may be ahead of the
-// start offset without that, because a mirror skips completed records, and raises the copy to the start of the log.
-func isResetBefore(original ShareSummary, copied SavedOffset) bool {
-	completedEnd := original.StartOffset + int64(max(original.DeliveryCompleteCount, 0))
-	return completedEnd < int64(copied.Offset) && !copied.IsLogStart
-}
-
-// storeShareCopies sets the changed start offsets, and marks the topics of newCopies as copies. It returns
+// storeShareCopies sets the changed start offsets, and marks the topics in newCopies as copies. It returns
 // ErrNoLongerMirrored if it has skipped a topic.
-func (s *Service) storeShareCopies(ctx context.Context, id string, changed, newCopies map[common.Partition]int64) error {
+func (s *Service) storeShareCopies(
+	ctx context.Context, id string, changed map[common.Partition]int64, newCopies map[kafka.UUID]bool,
+) error {
 	if len(changed) == 0 && len(newCopies) == 0 {
 		return nil
 	}
 	var skipped error
-	err := s.changeMirroredShareState(ctx, id, func(g *share.Group, now now) (*share.Job, error) {
-		isSkipped := func(p common.Partition, _ int64) bool {
-			topic := g.Env.Image.TopicByID(p.TopicID)
+	err := s.changeMirroredShareState(ctx, id, func(g *share.Group, now now) (job *share.Job, err error) {
+		isSkipped := func(topicID kafka.UUID) bool {
+			topic := g.Env.Image.TopicByID(topicID)
 			if topic == nil || g.Env.Image.MirroredTopic(topic.Name).State == mirrortag.Mirroring {
 				return false
 			}
 			skipped = ErrNoLongerMirrored
 			return true
 		}
-		maps.DeleteFunc(changed, isSkipped)
-		maps.DeleteFunc(newCopies, isSkipped)
-		if len(changed) == 0 && g.Size() > 0 {
-			return nil, nil // The offsets are equal, but they are no copy while the group has members.
+		maps.DeleteFunc(changed, func(p common.Partition, _ int64) bool { return isSkipped(p.TopicID) })
+		maps.DeleteFunc(newCopies, func(topicID kafka.UUID, _ bool) bool { return isSkipped(topicID) })
+		if len(changed) > 0 {
+			job, err = g.AlterOffsets(now, changed)
 		}
-		job, err := g.AlterOffsets(now, changed)
 		if err == nil {
-			g.SetCopies(newCopies, true)
+			g.MarkCopies(newCopies)
 		}
 		return job, err
 	})
@@ -225,14 +274,6 @@ func (s *Service) storeShareCopies(ctx context.Context, id string, changed, newC
 		return err
 	}
 	return skipped
-}
-
-// hasMembers reports whether a group of this broker is known to have members.
-func (s *Service) hasMembers(ctx context.Context, id string) (has bool) {
-	errs := s.read(ctx, []kafka.TopicPartition{s.runtime.PartitionOf(id)}, func(_ int, shard *Shard) {
-		has = shard.groups[id] != nil && shard.groups[id].size() > 0
-	})
-	return errs[0] == nil && has
 }
 
 // alterMirroredShareOffsets is like AlterShareOffsets, but skips the topics that have become writable.

@@ -94,20 +94,20 @@ func (s *Service) ShareGroupDescribe(ctx context.Context, ids []string) []kmsg.S
 		})
 }
 
-// SharePartitions returns the partitions for which a share group has state, and the result of share.Group.Copies. Both
-// are empty if the ID is not that of a share group.
+// SharePartitions returns the partitions for which a share group has state, and the origins of that state by topic
+// ID. Both are empty if the ID is not that of a share group.
 func (s *Service) SharePartitions(
 	ctx context.Context, id string,
-) (partitions common.Assignment, copies map[kafka.UUID]bool, _ error) {
+) (partitions common.Assignment, origins map[kafka.UUID]share.Origin, _ error) {
 	errs := s.read(ctx, []kafka.TopicPartition{s.runtime.PartitionOf(id)}, func(_ int, shard *Shard) {
 		if g, err := find[*share.Group](shard, share.Kind, id); err == nil {
-			partitions, copies = g.Initialized(), g.Copies()
+			partitions, origins = g.Initialized(), g.Origins()
 		}
 	})
 	if errs[0] != nil {
 		return nil, nil, s.clientError(kmsg.DescribeShareGroupOffsets, errs[0])
 	}
-	return partitions, copies, nil
+	return partitions, origins, nil
 }
 
 // AlterShareOffsets resets an empty share group to the given start offsets. It creates the group if it does not exist.
@@ -115,11 +115,7 @@ func (s *Service) AlterShareOffsets(
 	ctx context.Context, id string, offsets map[common.Partition]int64,
 ) (share.Outcome, error) {
 	return s.changeShareState(ctx, kmsg.AlterShareGroupOffsets, id, func(g *share.Group, now now) (*share.Job, error) {
-		job, err := g.AlterOffsets(now, offsets)
-		if err == nil {
-			g.SetCopies(offsets, false)
-		}
-		return job, err
+		return g.ResetOffsets(now, offsets)
 	})
 }
 

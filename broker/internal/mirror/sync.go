@@ -35,7 +35,7 @@ type syncer struct {
 	copiedScopes map[kmsg.ACLResourceType]*aclScope
 	aclProblems  []problem
 	// shareGroups holds what the rounds have seen of the source's share groups.
-	shareGroups map[string]*shareHistory
+	shareGroups map[string]*shareGroup
 }
 
 // problem is a mirrortag.Problem, and its effect on a promotion.
@@ -218,13 +218,13 @@ func (r *round) run(ctx context.Context, status *mirrortag.SyncStatus, awaited f
 	// A new share group gets its settings before its offsets, unless the source has only a copy. Other settings are
 	// replaced only after the offsets have shown that the group does not belong to this cluster.
 	isNew := map[string]bool{}
-	r.copyShareConfigs(ctx, func(name string, h *shareHistory) bool {
-		isNew[name] = !h.hasSettings && !h.isCopy && len(r.service.image().GroupConfig(name)) == 0
+	r.copyShareConfigs(ctx, func(name string, h *shareGroup) bool {
+		isNew[name] = !h.hasSettings && !h.isCopy && !h.isOwnedHere && len(r.service.image().GroupConfig(name)) == 0
 		return isNew[name]
 	})
 	copied, isCurrent := r.copyGroups(ctx)
-	r.copyShareConfigs(ctx, func(name string, h *shareHistory) bool {
-		needsFirstSettings := h.isCopy && !h.isOriginalHere && !h.hasSettings
+	r.copyShareConfigs(ctx, func(name string, h *shareGroup) bool {
+		needsFirstSettings := h.isCopy && !h.isOwnedHere && !h.hasSettings
 		return needsFirstSettings || r.isFull && !isNew[name]
 	})
 	status.OffsetsAhead = !isComplete && (copied > 0 || status.OffsetsAhead)

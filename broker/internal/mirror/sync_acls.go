@@ -22,15 +22,15 @@ const maxACLs = 50_000
 // copyACLs copies the ACLs of topics, groups and transactional IDs. Those of the cluster stay behind, because they
 // would let the source's administrators and brokers control this cluster.
 //
-// Besides the full rounds, it runs when the mirror has a new topic or group for which it must narrow an ACL. A failover
-// would otherwise leave a group with its offsets, but without its permissions.
+// Besides the full rounds, it runs when the mirror has a new topic or group. A failover would otherwise leave a group
+// with its offsets, but without its permissions.
 func (r *round) copyACLs(ctx context.Context) {
 	if !r.definition.Spec.ACLs || r.isStopped {
 		r.aclProblems = nil
 		return
 	}
 	scopes := r.aclScopes()
-	if !r.isFull && maps.EqualFunc(scopes, r.copiedScopes, (*aclScope).narrowsLike) {
+	if !r.isFull && maps.EqualFunc(scopes, r.copiedScopes, (*aclScope).hasSameNames) {
 		return
 	}
 	r.copiedScopes, r.aclProblems = scopes, nil
@@ -70,10 +70,7 @@ type aclScope struct {
 	names []string
 }
 
-// narrowsLike reports whether two scopes of the same mirror lead to the same ACLs.
-func (s *aclScope) narrowsLike(other *aclScope) bool {
-	return s.isWhole || slices.Equal(s.names, other.names)
-}
+func (s *aclScope) hasSameNames(other *aclScope) bool { return slices.Equal(s.names, other.names) }
 
 func (r *round) aclScopes() map[kmsg.ACLResourceType]*aclScope {
 	isEmpty := func(f mirrortag.Filter) bool { return len(f.Include)+len(f.Exclude) == 0 }

@@ -137,6 +137,9 @@ func (r *round) copyGroups(ctx context.Context) (copied int, isCurrent bool) {
 		r.checkRedelivery(&g)
 		saved, isWhole := r.translateOffsets(&g)
 		isCurrent = isCurrent && isWhole
+		if h := r.shareGroups[saved.Group]; h != nil {
+			h.isOwnedHere = h.isCopy && len(saved.Offsets) == 0 // Only an import can show that it is not.
+		}
 		if g.err != nil {
 			failed[saved.Group] = g.err
 		} else if len(saved.Offsets) > 0 {
@@ -148,8 +151,8 @@ func (r *round) copyGroups(ctx context.Context) (copied int, isCurrent bool) {
 	}
 	maps.Copy(failed, r.service.importGroups(ctx, ImportArgs{Groups: changed}))
 	for name, h := range r.shareGroups {
-		h.isLocal = failed[name] != nil
-		h.isOriginalHere = h.isCopy && errors.Is(failed[name], group.ErrUsedLocally)
+		h.isOwnedHere = h.isOwnedHere || errors.Is(failed[name], group.ErrRunsOnlyLocally)
+		h.hasFailed = failed[name] != nil && !h.isOwnedHere
 	}
 	for _, name := range sorts.SortedKeys(failed) {
 		err := failed[name]
@@ -200,15 +203,10 @@ func (r *round) translateOffsets(g *sourceGroup) (saved group.Saved, isWhole boo
 		case at != o.At:
 			o.At, o.LeaderEpoch = at, int32(kafka.NoLeaderEpoch)
 		}
-		isCopy := g.copies.Lookup(o.Topic, o.Partition)
-		isPassive := isCopy
-		if saved.IsShare {
-			isPassive = !r.shareGroups[saved.Group].isActive
-		}
 		saved.Offsets = append(saved.Offsets, group.SavedOffset{
 			TopicID: r.status.image.Topic(o.Topic).ID, Partition: o.Partition, Offset: kafka.Offset(o.At),
 			LeaderEpoch: kafka.LeaderEpoch(o.LeaderEpoch), Metadata: o.Metadata, IsLogStart: o.At == p.Start,
-			IsPassive: isPassive, IsCopy: isCopy && saved.IsShare,
+			IsPassive: g.copies.Lookup(o.Topic, o.Partition),
 		})
 	}
 	return saved, isWhole

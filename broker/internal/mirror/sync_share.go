@@ -63,37 +63,31 @@ func (s *source) advanceShareGroups(
 	return completed
 }
 
-// shareHistory is the evidence that a share group runs in the source. Without it, its start offsets may be an old copy
-// of the local ones, which must not move the local group back.
-type shareHistory struct {
-	starts map[kafka.TopicPartition]int64
-	// isActive is true if the group has had members, or was reset to an earlier offset. A start offset that moves
-	// forward shows nothing, because retention moves that of an old copy too.
-	isActive bool
-	// isLocal is true if the group may run in this cluster, because it has refused the offsets.
-	isLocal bool
-	// isCopy is true if the source reports that a mirror has copied offsets of the group to it.
+// shareGroup holds what decides whether the settings of one of the source's share groups are copied.
+type shareGroup struct {
+	// isCopy is true if all the group's offsets in the source are copies that another mirror has made.
 	isCopy bool
-	// isOriginalHere is true if the source has a copy, and the group of this cluster has kept its own offsets.
-	isOriginalHere bool
+	// isOwnedHere is true if the group may belong to this cluster, so that it keeps its settings.
+	isOwnedHere bool
+	// hasFailed is true if the last import of its offsets has failed, or has found a conflict.
+	hasFailed bool
 	// hasSettings is true if the group's settings have been read once.
 	hasSettings bool
 }
 
-// trackShareGroups adds the round's share groups to their histories.
+// trackShareGroups updates r.shareGroups with the groups of the round.
 func (r *round) trackShareGroups() {
-	next := map[string]*shareHistory{}
+	next := map[string]*shareGroup{}
 	for _, g := range r.groups {
 		if g.Type != client.ShareGroup {
 			continue
 		}
-		h := cmp.Or(r.shareGroups[g.Group.Group], &shareHistory{starts: map[kafka.TopicPartition]int64{}})
-		h.isActive = h.isActive || g.err == nil && g.State != "Empty"
-		h.isCopy = len(g.copies) > 0
-		for _, o := range g.offsets {
-			tp := kafka.TopicPartition{Topic: o.Topic, Partition: o.Partition}
-			h.isActive, h.starts[tp] = h.isActive || o.At < h.starts[tp], o.At
+		h := cmp.Or(r.shareGroups[g.Group.Group], &shareGroup{})
+		isUsed := func(o kadm.Offset) bool {
+			isMirrored := r.ends[kafka.TopicPartition{Topic: o.Topic}] != nil
+			return isMirrored && !g.copies.Lookup(o.Topic, o.Partition)
 		}
+		h.isCopy = len(g.copies) > 0 && !slices.ContainsFunc(g.offsets, isUsed)
 		next[g.Group.Group] = h
 	}
 	r.shareGroups = next
@@ -121,11 +115,11 @@ func (r *round) checkRedelivery(g *sourceGroup) {
 
 // copyShareConfigs copies the settings of the selected share groups that consume mirrored topics. Without them, a group
 // would lose its dead-letter queue and its isolation level.
-func (r *round) copyShareConfigs(ctx context.Context, selects func(name string, h *shareHistory) bool) {
+func (r *round) copyShareConfigs(ctx context.Context, selects func(name string, h *shareGroup) bool) {
 	topics := map[string][]string{}
 	for _, g := range r.groups {
 		name := g.Group.Group
-		if h := r.shareGroups[name]; h == nil || h.isLocal && !h.isOriginalHere || !selects(name, h) {
+		if h := r.shareGroups[name]; h == nil || h.hasFailed || !selects(name, h) {
 			continue
 		}
 		for _, o := range g.offsets {
@@ -144,7 +138,7 @@ func (r *round) copyShareConfigs(ctx context.Context, selects func(name string, 
 		resource, local := described[name], image.GroupConfig(name)
 		wanted := translateShareConfigs(local, resource.Configs)
 		err := cmp.Or(requestErr, sourceError(resource.ErrorCode))
-		if r.shareGroups[name].isOriginalHere {
+		if r.shareGroups[name].isOwnedHere {
 			if err == nil && r.isFull {
 				r.checkKeptSettings(name, local, wanted)
 			}
@@ -178,14 +172,14 @@ func (r *round) copyShareConfigs(ctx context.Context, selects func(name string, 
 	}
 }
 
-// checkKeptSettings reports a problem if a share group's copy in the source has other settings than the group here.
-// The mirror cannot tell on which side they were changed.
+// checkKeptSettings reports a problem if a share group keeps settings that differ from the source's. The mirror cannot
+// tell on which side they were changed.
 func (r *round) checkKeptSettings(group string, local, source map[string]string) {
 	if !maps.Equal(withoutAuthor(local), withoutAuthor(source)) {
 		r.fullProblems = append(r.fullProblems, problem{mirrortag.Problem{
 			Group: group,
-			Message: fmt.Sprintf("the share group %s keeps its settings, which differ from those of its unused copy "+
-				"in the source", group),
+			Message: fmt.Sprintf("the share group %s may run in this cluster, so it keeps its settings, which differ "+
+				"from the source's", group),
 			Hint: "if the group runs only in this cluster, delete it in the source or use --exclude-group; " +
 				"otherwise give it the same settings in both clusters",
 		}, harmless})

@@ -118,11 +118,18 @@ func (s *session) mirrorFacts(m *mirrortag.Mirror) *cmdline.Facts {
 	if m.Sync.SyncedAtMs > 0 {
 		offsets = human.Count(m.Sync.Groups, "group") + ", " + age(s.env, time.UnixMilli(m.Sync.SyncedAtMs)) + " ago"
 	}
+	if slices.ContainsFunc(m.Topics, hasHaltedPartition) {
+		offsets += ", " + s.env.Warn("except in halted partitions")
+	}
 	if m.Sync.OffsetsAhead {
 		offsets += ", " + s.env.Warn("ahead of the records")
 	}
 	facts.Add("Offsets", offsets)
 	return facts
+}
+
+func hasHaltedPartition(t mirrortag.Topic) bool {
+	return slices.ContainsFunc(t.Partitions, func(p mirrortag.Partition) bool { return p.Halt != "" })
 }
 
 // mirrorOptions lists the settings that differ from their defaults, by the names of their flags.

@@ -11,6 +11,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/group/common"
+	"moldau.dev/moldau/broker/internal/group/share"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/internal/kafka"
@@ -42,11 +43,11 @@ func (h *Handlers) DescribeShareGroupOffsets(
 		seen[requested.GroupID] = true
 		g := kmsg.DescribeShareGroupOffsetsResponseGroup{GroupID: requested.GroupID}
 		err := h.authorizeShareGroup(rc, kmsg.ACLOperationDescribe, g.GroupID)
-		var copies map[kafka.UUID]bool
+		var origins map[kafka.UUID]share.Origin
 		if err == nil && requested.Topics == nil {
 			var scope observed.Scope
 			var partitions common.Assignment
-			partitions, copies, err = h.Groups.SharePartitions(ctx, g.GroupID)
+			partitions, origins, err = h.Groups.SharePartitions(ctx, g.GroupID)
 			requested.Topics, scope.HasHiddenTopics = h.describableTopics(rc, partitions)
 			scope.ReadsAborted = h.ShareIsolation(g.GroupID) == replica.ReadUncommitted
 			addScope(&requested.UnknownTags, &g.UnknownTags, scope)
@@ -56,7 +57,7 @@ func (h *Handlers) DescribeShareGroupOffsets(
 			g.Topics = h.shareOffsets(ctx, rc, &requested)
 		}
 		for i, t := range g.Topics {
-			if copies[t.TopicID] {
+			if origins[t.TopicID].IsCopy {
 				g.Topics[i].UnknownTags.Set(extension.MirroredOffsetTag, nil)
 			}
 		}

@@ -116,9 +116,6 @@ func (g *Group) Heartbeat(
 		return nil, err
 	}
 	subscribed := g.update(now, clientID, clientHost, req)
-	if subscribed {
-		g.adoptSubscribedCopies()
-	}
 	uninitialized, unassigned := g.pendingPartitions()
 	changed := subscribed || g.Hash() != g.MetadataHash || unassigned && g.Epoch == g.AssignmentEpoch
 	if changed {
@@ -132,6 +129,9 @@ func (g *Group) Heartbeat(
 		g.reconcile(id)
 	}
 	job := g.initialize(now, uninitialized)
+	if subscribed {
+		g.markUsed(now, g.Members[id].Topics)
+	}
 	g.SetTimer(common.SessionTimer, id, now, config.ShareSessionTimeout)
 
 	after, interval := g.current(id), config.ShareHeartbeatInterval
@@ -268,6 +268,7 @@ func (g *Group) Expire(now time.Time, key coordinator.TimerKey) {
 
 func (g *Group) remove(now time.Time, id string, event observed.Kind) {
 	m := g.Members[id]
+	g.markUsed(now, m.Topics)
 	g.WriteRemoval(id)
 	g.bumpEpoch()
 	g.SyncEpochIfEmpty()

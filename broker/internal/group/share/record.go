@@ -95,8 +95,8 @@ func (v *current) Code(c *flex.Codec) {
 // state lists the partitions for which the share coordinator has, or may have, state for the group.
 type state struct {
 	Initializing, Initialized, Deleting []stateTopic
-	// Copies holds the result of Group.Copies.
-	Copies []kafka.UUID
+	// Origins is a tagged field that Kafka does not have.
+	Origins []topicOrigin
 }
 
 type stateTopic struct {
@@ -118,7 +118,5 @@ func (v *state) Code(c *flex.Codec) {
 			c.Tags()
 		})
 	}
-	c.Tags(flex.Tagged(extension.MirroredOffsetTag, len(v.Copies) > 0, func() {
-		flex.Array(c, &v.Copies, len(kafka.UUID{}), c.UUID)
-	}))
+	c.Tags(flex.Tagged(extension.MirroredOffsetTag, len(v.Origins) > 0, func() { codeOrigins(c, &v.Origins) }))
 }

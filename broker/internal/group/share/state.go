@@ -184,7 +184,7 @@ func (g *Group) writeState(initializing, initialized, deleting common.Assignment
 		Initializing: g.withTopicNames(initializing), Initialized: g.withTopicNames(initialized),
 		Deleting: g.withTopicNames(deleting),
 	}
-	next.Copies = next.selectTopics(g.Copies())
+	next.setOrigins(g.Origins())
 	if !common.EqualValues(next, g.state) {
 		g.Write(stateType, "", next)
 	}
