@@ -42,8 +42,17 @@ func (osFS) Lock(name string) (io.Closer, error) {
 		_ = f.Close() // Nothing was written, so the error from Close does not matter.
 		return nil, &fs.PathError{Op: "lock", Path: name, Err: err}
 	}
-	// Closing the file releases the lock.
-	return f, nil
+	return lockedFile{f}, nil
+}
+
+// lockedFile is a file that holds a lock.
+type lockedFile struct{ *os.File }
+
+// Close releases the lock before it closes the file. Closing alone would not release it while this process starts a
+// child, because the child has a copy of the descriptor until it calls exec.
+func (f lockedFile) Close() error {
+	_ = unlockFile(f.File) // After a failure, closing the last descriptor still releases the lock.
+	return f.File.Close()
 }
 
 func (f osFS) RenameNoReplace(oldName, newName string) error {

@@ -32,6 +32,14 @@ func lockFile(f *os.File) error {
 	}
 }
 
+func unlockFile(f *os.File) error {
+	err := unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_UNLCK})
+	if err != nil {
+		return funlock(f)
+	}
+	return nil
+}
+
 func blockSize(s *unix.Statfs_t) int64 {
 	if s.Frsize > 0 {
 		return int64(s.Frsize)

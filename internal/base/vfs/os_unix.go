@@ -46,6 +46,8 @@ func flock(f *os.File) error {
 	return err
 }
 
+func funlock(f *os.File) error { return unix.Flock(int(f.Fd()), unix.LOCK_UN) }
+
 func syncDir(name string) error {
 	dir, err := os.Open(name)
 	if err != nil {

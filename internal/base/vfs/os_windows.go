@@ -28,6 +28,10 @@ func lockFile(f *os.File) error {
 	return err
 }
 
+func unlockFile(f *os.File) error {
+	return windows.UnlockFileEx(windows.Handle(f.Fd()), 0, 1, 0, new(windows.Overlapped))
+}
+
 // syncDir does nothing, because Windows journals directory changes and has no call to sync a directory.
 func syncDir(string) error { return nil }
 
