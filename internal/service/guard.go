@@ -18,7 +18,7 @@ import (
 // cross-site request forgery and DNS rebinding.
 type Guard struct {
 	hosts, origins []string
-	forgery        *http.CrossOriginProtection
+	forgery        interface{ Check(*http.Request) error }
 	// metricsToken is empty if the metrics are public.
 	metricsToken string
 }

@@ -5,12 +5,12 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/compress"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -44,7 +44,7 @@ type Options struct {
 // and removes expired instances during the next request or Snapshot.
 type Manager struct {
 	options       Options
-	subscriptions atomic.Pointer[[]*config.ClientMetrics]
+	subscriptions atomicptr.Of[[]*config.ClientMetrics]
 	// decoding is a semaphore that allows only one PushTelemetry payload to be decoded at a time, because the decoded
 	// metrics can use twenty times as much memory as the payload.
 	decoding chan struct{}
@@ -64,14 +64,16 @@ func New(options Options) *Manager {
 }
 
 // SetSubscriptions replaces all subscriptions. Each client learns of the change with its next request.
-func (m *Manager) SetSubscriptions(all []*config.ClientMetrics) { m.subscriptions.Store(&all) }
+func (m *Manager) SetSubscriptions(all []*config.ClientMetrics) {
+	atomicptr.Store(&m.subscriptions, &all)
+}
 
 // Enabled reports whether the telemetry APIs should be advertised to clients.
 //
 // Differs from Kafka: the client telemetry APIs are advertised if a subscription exists or moldau.telemetry.otlp.url is
 // set. Kafka advertises them if a plug-in is loaded.
 func (m *Manager) Enabled() bool {
-	return m.options.Forwarder != nil || len(*m.subscriptions.Load()) > 0
+	return m.options.Forwarder != nil || len(*atomicptr.Load(&m.subscriptions)) > 0
 }
 
 // Subscribe returns a client's subscription, and assigns an instance ID if the client has none. It returns
@@ -152,7 +154,7 @@ func (m *Manager) awaitDecoder(ctx context.Context) error {
 // Differs from Kafka: a client instance ID belongs to the first principal that uses it, so other principals cannot
 // terminate the instance or forge its metrics.
 func (m *Manager) admit(c *Client, decide func(*pacer, time.Time) error) (subscription, error) {
-	s, now := subscriptionFor(c, *m.subscriptions.Load()), time.Now()
+	s, now := subscriptionFor(c, *atomicptr.Load(&m.subscriptions)), time.Now()
 	c.ID = observed.Truncate(c.ID)
 	c.SoftwareName = observed.Truncate(c.SoftwareName)
 	c.SoftwareVersion = observed.Truncate(c.SoftwareVersion)

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"time"
 
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -29,7 +30,7 @@ func (p *partition[S, R]) startLoad() {
 		return
 	}
 	rt.mu.loaders.Add(1)
-	p.loadCancel.Store(&cancel)
+	atomicptr.Store(&p.loadCancel, &cancel)
 	rt.mu.Unlock()
 
 	if p.state == idle {
@@ -65,7 +66,7 @@ func (p *partition[S, R]) startLoad() {
 
 // cancelLoad cancels the load in progress, if any. It may be called from any goroutine.
 func (p *partition[S, R]) cancelLoad() {
-	if cancel := p.loadCancel.Load(); cancel != nil {
+	if cancel := atomicptr.Load(&p.loadCancel); cancel != nil {
 		(*cancel)()
 	}
 }
@@ -92,7 +93,7 @@ func (p *partition[S, R]) finishLoad(now time.Time, l *loader[S, R], err error, 
 		"epoch", int32(p.epoch), "records", l.records,
 		"bytes", l.bytes, "skipped", l.unknown, "took", now.Sub(start))
 	_ = p.recoverPanic(func() { p.shard.Loaded(now) })
-	p.follow(now, nil, p.rt.image.Load())
+	p.follow(now, nil, atomicptr.Load(&p.rt.image))
 }
 
 func (rt *runtime[S, R]) recordLoadTime(took time.Duration) {

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -70,7 +71,7 @@ type partition[S Shard[R], R any] struct {
 	cancelListener func()
 	// loadCancel cancels the loading of the partition, if one is in progress. It is atomic because Runtime.Run reads it
 	// from another goroutine.
-	loadCancel atomic.Pointer[context.CancelFunc]
+	loadCancel atomicptr.Of[context.CancelFunc]
 	// highWatermark is the latest high watermark that the log has reported. hwQueued is set while an event to process
 	// it is queued. Both are atomic because the log's goroutines write them.
 	highWatermark atomic.Int64

@@ -4,7 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -12,6 +11,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/base/percpu"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/base/invariant"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/compress"
@@ -108,7 +108,7 @@ type runtime[S Shard[R], R any] struct {
 	// loading is a semaphore that limits the number of concurrent loads.
 	loading chan struct{}
 	// image is the latest snapshot of the cluster metadata.
-	image atomic.Pointer[metadata.Image]
+	image atomicptr.Of[metadata.Image]
 
 	mu struct {
 		percpu.RWMutex
@@ -128,7 +128,7 @@ func New[S Shard[R], R any](opts Options[S, R]) Runtime[S, R] {
 		"runtime %q is missing a required option", opts.Name)
 	opts.Threads = max(opts.Threads, 1)
 	rt := &runtime[S, R]{opts: opts, loading: make(chan struct{}, opts.Threads)}
-	rt.image.Store(metadata.EmptyImage())
+	atomicptr.Store(&rt.image, metadata.EmptyImage())
 	rt.mu.partitions = make(map[kafka.TopicPartition]*partition[S, R])
 	for range opts.Threads {
 		rt.loops = append(rt.loops, &loop[S, R]{wake: make(chan struct{}, 1)})
@@ -170,7 +170,7 @@ func (rt *runtime[S, R]) Run(ctx context.Context) error {
 }
 
 func (rt *runtime[S, R]) Follow(delta *metadata.Delta, image *metadata.Image) {
-	rt.image.Store(image)
+	atomicptr.Store(&rt.image, image)
 	topics := delta.Topics()
 	for _, change := range topics {
 		if change.New == nil && change.Old.Name == rt.opts.Topic {
@@ -238,7 +238,7 @@ func (rt *runtime[S, R]) unload(tp kafka.TopicPartition, epoch kafka.LeaderEpoch
 
 func (rt *runtime[S, R]) PartitionOf(id string) kafka.TopicPartition {
 	n := rt.opts.DefaultPartitions
-	if topic := rt.image.Load().Topic(rt.opts.Topic); topic != nil {
+	if topic := atomicptr.Load(&rt.image).Topic(rt.opts.Topic); topic != nil {
 		n = int32(topic.NumPartitions())
 	}
 	return rt.topicPartition(kafka.CoordinatorPartition(id, n))

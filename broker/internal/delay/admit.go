@@ -10,6 +10,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/delay/schedule"
 	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/compress"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -217,7 +218,7 @@ func (s *Service) Throttle(r *replica.Replica) time.Duration {
 
 func (s *Service) positionOf(r *replica.Replica) schedule.Position {
 	if p := s.partitionOf(r); p != nil {
-		return *p.position.Load()
+		return *atomicptr.Load(&p.position)
 	}
 	return schedule.Position{}
 }

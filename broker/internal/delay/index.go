@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"io"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"moldau.dev/moldau/broker/internal/delay/schedule"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 	"moldau.dev/moldau/internal/streams/localstore"
@@ -41,7 +41,7 @@ type index struct {
 	replica *replica.Replica
 	name    kafka.TopicPartition
 	// position is that of the last commit, for readers that must not wait for mu.
-	position atomic.Pointer[schedule.Position]
+	position atomicptr.Of[schedule.Position]
 	// emptyAt is the last time at which this process has seen the index empty, and emptyIn is the leader epoch then.
 	emptyAt time.Time
 	emptyIn kafka.LeaderEpoch
@@ -69,7 +69,7 @@ func (x *index) closeLocked() {
 		x.store.Close()
 	}
 	x.store, x.schedule = nil, nil
-	x.position.Store(&schedule.Position{})
+	atomicptr.Store(&x.position, &schedule.Position{})
 }
 
 // openLocked makes sure that the index is open, and contains a prefix of the log.
@@ -136,7 +136,7 @@ func (x *index) advance(ctx context.Context) (hasAdvanced bool, err error) {
 		return false, fmt.Errorf("the index cannot be opened: %w: %s", err, indexHint)
 	}
 	if x.schedule.Next == 0 {
-		x.position.Store(&schedule.Position{})
+		atomicptr.Store(&x.position, &schedule.Position{})
 		x.emptyAt = time.Now()
 		_, x.emptyIn, _ = x.replica.Leadership()
 		if log.HasOffloaded() && !x.mayReadTier(log) {
@@ -152,7 +152,7 @@ func (x *index) advance(ctx context.Context) (hasAdvanced bool, err error) {
 			return false, err
 		}
 	}
-	x.position.Store(new(x.schedule.Position))
+	atomicptr.Store(&x.position, new(x.schedule.Position))
 	log.SetIndexEnd(x.schedule.Next)
 	return hasAdvanced, nil
 }

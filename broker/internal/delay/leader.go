@@ -13,6 +13,7 @@ import (
 	"moldau.dev/moldau/broker/internal/delay/schedule"
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
@@ -81,7 +82,7 @@ func (l *leader) step() error {
 		return err
 	case l.service.opts.IsPaused():
 		return pause.For(l.ctx, linger)
-	case outbox != l.sent.Load() && (outbox != l.initial || isDueSoon):
+	case outbox != atomicptr.Load(&l.sent) && (outbox != l.initial || isDueSoon):
 		return l.send(outbox, l.service.opts.Clock.Passed())
 	case isDueSoon && dueMs <= now.UnixMilli(), !isDueSoon && outbox.Count > 0:
 		return l.fillOutbox(outbox, now)
@@ -127,7 +128,7 @@ func (l *leader) beginRound(s *schedule.Schedule, epoch kafka.LeaderEpoch) {
 			Partition: l.name.Partition, ProducerID: firstProducer(l.replica.TopicID(), l.name.Partition),
 		}}
 		l.epoch, l.producer = epoch, successor(cmp.Or(s.Outbox, l.initial).ProducerID)
-		l.sent.Store(nil)
+		atomicptr.Store(&l.sent, nil)
 	}
 	s.Replaced, s.Canceled = 0, 0
 	l.mismatch = DeliveryResult{}
@@ -182,7 +183,7 @@ func (l *leader) send(o *schedule.Outbox, now time.Time) error {
 	if result != (DeliveryResult{}) {
 		return l.restart(*o, result)
 	}
-	l.sent.Store(o)
+	atomicptr.Store(&l.sent, o)
 	if !d.IsTakeover {
 		l.delivered.Add(int64(o.Count))
 	}

@@ -12,6 +12,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/delay/schedule"
 	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
@@ -38,16 +39,16 @@ type partition struct {
 	wake   chan struct{}
 
 	// sent is the last outbox that the target has committed.
-	sent atomic.Pointer[schedule.Outbox]
+	sent atomicptr.Of[schedule.Outbox]
 	// These fields are reported in the status.
 	delivered, replaced, canceled atomic.Int64
-	problem                       atomic.Pointer[string]
+	problem                       atomicptr.Of[string]
 }
 
 func newPartition(ctx context.Context, s *Service, r *replica.Replica) *partition {
 	p := &partition{target: r.Log().Config().Queue.DelayTarget, wake: make(chan struct{}, 1)}
 	p.service, p.replica, p.name = s, r, r.TopicPartition()
-	p.position.Store(&schedule.Position{})
+	atomicptr.Store(&p.position, &schedule.Position{})
 	p.ctx, p.stop = context.WithCancel(ctx)
 	return p
 }
@@ -59,14 +60,15 @@ func (p *partition) run() {
 	for p.ctx.Err() == nil {
 		began := time.Now()
 		_ = retryPolicy.Retry(p.ctx, l.step, func(err error, _ int) bool { // It fails only if p.ctx is done.
-			if time.Since(began) >= problemDelay && p.ctx.Err() == nil && p.problem.Swap(new(err.Error())) == nil {
+			isStuck := time.Since(began) >= problemDelay && p.ctx.Err() == nil
+			if isStuck && atomicptr.Swap(&p.problem, new(err.Error())) == nil {
 				p.service.opts.Logger.Warn("A replica of a delay topic makes no progress", "partition", p.name.String(),
 					"target", p.target, "error", err,
 					"hint", "fix the cause in the error field; the records keep waiting")
 			}
 			return true
 		})
-		p.problem.Store(nil)
+		atomicptr.Store(&p.problem, nil)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -88,7 +90,7 @@ func (p *partition) await(timeout time.Duration) bool {
 func (p *partition) catchUp(end kafka.Offset) error {
 	for progressAt := time.Now(); ; {
 		hasAdvanced, err := p.advance(p.ctx)
-		next, log := p.position.Load().Next, p.replica.Log()
+		next, log := atomicptr.Load(&p.position).Next, p.replica.Log()
 		switch {
 		case err != nil || next >= end:
 			return err
@@ -127,7 +129,7 @@ func (p *partition) status(mayDescribeTarget bool) delaytag.PartitionStatus {
 	_ = p.view(func(s *schedule.Schedule) { // An error that lasts becomes the problem.
 		status.Waiting, status.Unindexed = s.Waiting, max(0, status.Unindexed-int64(s.Next))
 		dueMs, ok := s.NextDue(math.MaxInt64)
-		if o := s.Outbox; o != nil && o.Count > 0 && o != p.sent.Load() {
+		if o := s.Outbox; o != nil && o.Count > 0 && o != atomicptr.Load(&p.sent) {
 			status.Waiting += int64(o.Count)
 			dueMs, ok = o.DueMs, true
 		}
@@ -136,7 +138,7 @@ func (p *partition) status(mayDescribeTarget bool) delaytag.PartitionStatus {
 			status.OverdueMs = max(0, p.service.opts.Clock.Passed().UnixMilli()-dueMs)
 		}
 	})
-	if problem := p.problem.Load(); problem != nil {
+	if problem := atomicptr.Load(&p.problem); problem != nil {
 		status.Problem = *problem
 	} else if _, _, err := p.service.targetOf(p.target); err != nil && mayDescribeTarget {
 		status.Problem = err.Error()

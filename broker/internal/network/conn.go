@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka/extension/usertag"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
@@ -61,11 +62,11 @@ type Conn struct {
 	link                link
 	local, remote       net.Addr
 	ip                  netip.Addr
-	software            atomic.Pointer[ClientSoftware]
-	principal           atomic.Pointer[string]
+	software            atomicptr.Of[ClientSoftware]
+	principal           atomicptr.Of[string]
 	usesDelegationToken atomic.Bool
 	// certificates is the chain that the client presented in the TLS handshake, or nil.
-	certificates atomic.Pointer[[]*x509.Certificate]
+	certificates atomicptr.Of[[]*x509.Certificate]
 	// ctx is the context passed to handlers. It is canceled when the connection closes.
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -166,7 +167,7 @@ func (c *Conn) LocalAddr() net.Addr { return c.local }
 
 // Software returns the value stored by SetSoftware, or the zero value. It may be called from any goroutine.
 func (c *Conn) Software() ClientSoftware {
-	if s := c.software.Load(); s != nil {
+	if s := atomicptr.Load(&c.software); s != nil {
 		return *s
 	}
 	return ClientSoftware{}
@@ -174,16 +175,16 @@ func (c *Conn) Software() ClientSoftware {
 
 // SetSoftware stores the software name and version from the client's ApiVersions request, each truncated to 256 bytes.
 func (c *Conn) SetSoftware(name, version string) {
-	c.software.Store(&ClientSoftware{Name: truncateName(name), Version: truncateName(version)})
+	atomicptr.Store(&c.software, &ClientSoftware{Name: truncateName(name), Version: truncateName(version)})
 }
 
 // Principal returns the authenticated user, or User:ANONYMOUS before authentication.
 func (c *Conn) Principal() string {
-	if p := c.principal.Load(); p != nil {
+	if p := atomicptr.Load(&c.principal); p != nil {
 		return *p
 	}
 	return anonymous
 }
 
 // SetPrincipal stores the authenticated user.
-func (c *Conn) SetPrincipal(principal string) { c.principal.Store(&principal) }
+func (c *Conn) SetPrincipal(principal string) { atomicptr.Store(&c.principal, &principal) }

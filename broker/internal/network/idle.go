@@ -3,6 +3,8 @@ package network
 import (
 	"slices"
 	"time"
+
+	"moldau.dev/moldau/internal/base/atomicptr"
 )
 
 // sweepsPerIdle is the number of checks for idle connections per connections.max.idle.ms. An idle connection is
@@ -44,7 +46,7 @@ func (s *Server) sweepIdle() {
 		case <-s.stop:
 			return
 		}
-		idle := s.limits.Load().ConnectionsMaxIdle
+		idle := atomicptr.Load(&s.limits).ConnectionsMaxIdle
 		interval := maxSweepInterval
 		s.closeDisconnected()
 		if idle > 0 {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/broker/internal/base/loglimit"
+	"moldau.dev/moldau/internal/base/atomicptr"
 )
 
 // LogClientError logs a warning about a misbehaving client. The line includes the client's address, ID and software so
@@ -32,7 +33,7 @@ func truncateName(name string) string { return strings.Clone(name[:min(len(name)
 
 // logOpenFilesLimit logs a warning that the limit on open files is too low, with a hint on how to raise it.
 func (s *Server) logOpenFilesLimit(message string, attrs ...any) {
-	limit := s.limits.Load().OpenFiles
+	limit := atomicptr.Load(&s.limits).OpenFiles
 	attrs = append(attrs, "limit", loglimit.Source("ulimit -n "+strconv.Itoa(limit.Limit)), "connections",
 		limit.Connections,
 		"hint", "raise the limit (LimitNOFILE in the systemd unit, --ulimit nofile for a container, ulimit -n in a "+

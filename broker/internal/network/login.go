@@ -5,6 +5,8 @@ import (
 	"crypto/x509"
 	"net/netip"
 	"time"
+
+	"moldau.dev/moldau/internal/base/atomicptr"
 )
 
 // Framing describes the format of the frames that a client sends during SASL authentication. The zero value selects the
@@ -28,7 +30,7 @@ func (c *Conn) Handler() Handler { return c.handler }
 
 // Certificates returns the chain that the client has presented in the TLS handshake, or nil.
 func (c *Conn) Certificates() []*x509.Certificate {
-	if chain := c.certificates.Load(); chain != nil {
+	if chain := atomicptr.Load(&c.certificates); chain != nil {
 		return *chain
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/internal/base/admission"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/base/backoff"
 )
 
@@ -67,7 +68,7 @@ type linkProvider interface {
 type Server struct {
 	options  Options
 	started  time.Time
-	limits   atomic.Pointer[Limits]
+	limits   atomicptr.Of[Limits]
 	quotas   connectionQuotas
 	memory   requestMemory
 	buffers  bufferPool
@@ -103,7 +104,7 @@ func New(o Options) *Server {
 		listeners:   make(map[net.Listener]struct{}),
 		conns:       make(map[*Conn]struct{}),
 	}
-	s.limits.Store(&o.Limits)
+	atomicptr.Store(&s.limits, &o.Limits)
 	s.quotas.init(o.Limits, s.wakeSweeper)
 	s.memory.init(o.Limits.QueuedMaxRequestBytes, s.wakeSweeper)
 	s.handlers, s.cancel = context.WithCancel(context.Background())
@@ -113,7 +114,7 @@ func New(o Options) *Server {
 // UpdateLimits replaces the limits after a dynamic configuration change. Lowering a connection or memory limit does not
 // close the connections that exceed it.
 func (s *Server) UpdateLimits(limits Limits) {
-	s.limits.Store(&limits)
+	atomicptr.Store(&s.limits, &limits)
 	s.quotas.update(limits)
 	s.memory.setMax(limits.QueuedMaxRequestBytes)
 	s.wakeSweeper()
@@ -133,7 +134,7 @@ func (s *Server) Connections() int {
 	return len(s.conns)
 }
 
-func (s *Server) maxRequestBytes() int { return s.limits.Load().MaxRequestBytes }
+func (s *Server) maxRequestBytes() int { return atomicptr.Load(&s.limits).MaxRequestBytes }
 
 // Serve accepts connections from l under the given listener name, and closes l before it returns. It returns
 // ErrServerClosed after Shutdown, or the error if Accept fails permanently. Serve may be called concurrently for
@@ -276,7 +277,7 @@ func (s *Server) setSocketOptions(conn net.Conn) {
 	if !ok {
 		return
 	}
-	limits := s.limits.Load()
+	limits := atomicptr.Load(&s.limits)
 	if limits.SendBufferBytes > 0 {
 		_ = tcp.SetWriteBuffer(limits.SendBufferBytes)
 	}

@@ -9,6 +9,7 @@ import (
 	"net"
 	"time"
 
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/security/ssl"
 )
 
@@ -136,7 +137,7 @@ func (s *tlsLink) handshake(yield func(struct{}) bool) {
 	s.err = s.tls.Handshake() //nolint:noctx // The handshake never blocks, and abandon cancels it.
 	s.records.yield = nil
 	if chain := s.tls.ConnectionState().PeerCertificates; s.err == nil && len(chain) > 0 {
-		s.conn.certificates.Store(&chain)
+		atomicptr.Store(&s.conn.certificates, &chain)
 		current := listener.Context()
 		if !current.HasSameTrustStore(context) {
 			// Verify the certificate again if the trust store has changed during the handshake, because EvictUntrusted
@@ -161,7 +162,7 @@ func (s *tlsLink) handshake(yield func(struct{}) bool) {
 // them open.
 func (s *Server) EvictUntrusted(listener string) {
 	for _, c := range s.openConns() {
-		chain := c.certificates.Load()
+		chain := atomicptr.Load(&c.certificates)
 		if c.Listener != listener || chain == nil {
 			continue
 		}

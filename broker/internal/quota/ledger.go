@@ -13,6 +13,7 @@ import (
 	"moldau.dev/moldau/broker/internal/base/percpu"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/quota/rate"
+	"moldau.dev/moldau/internal/base/atomicptr"
 )
 
 const (
@@ -38,7 +39,7 @@ type ledger struct {
 	kind    Kind
 	windows rate.Windows
 	logger  *slog.Logger
-	bounds  atomic.Pointer[rate.Bounds] // bounds holds the configured quotas of one kind, or is nil if none is set.
+	bounds  atomicptr.Of[rate.Bounds] // bounds holds the configured quotas of one kind, or is nil if none is set.
 
 	waited atomic.Int64 // waited is the total throttle time in nanoseconds.
 
@@ -90,17 +91,17 @@ func (l *ledger) entityOf(q *metadata.ClientQuota) rate.Entity {
 
 func (l *ledger) set(bounds rate.Bounds) {
 	if len(bounds) > 0 {
-		l.bounds.Store(&bounds)
+		atomicptr.Store(&l.bounds, &bounds)
 		return
 	}
-	l.bounds.Store(nil)
+	atomicptr.Store(&l.bounds, nil)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.accounts = nil
 }
 
 func (l *ledger) find(c rate.Client) (e rate.Entity, sharers rate.Client, bound float64, ok bool) {
-	if bounds := l.bounds.Load(); bounds != nil {
+	if bounds := atomicptr.Load(&l.bounds); bounds != nil {
 		return bounds.Find(c)
 	}
 	return e, sharers, 0, false

@@ -11,6 +11,7 @@ import (
 	"moldau.dev/moldau/broker/internal/base/percpu"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/quota/rate"
+	"moldau.dev/moldau/internal/base/atomicptr"
 )
 
 // Kind is the type of resource that a quota limits.
@@ -87,7 +88,7 @@ func ClientOf(principal, clientID string) rate.Client {
 }
 
 // Has reports whether any quota of the given kind is set.
-func (m *Manager) Has(k Kind) bool { return m != nil && m.ledgers[k].bounds.Load() != nil }
+func (m *Manager) Has(k Kind) bool { return m != nil && atomicptr.Load(&m.ledgers[k].bounds) != nil }
 
 // charge records a client's usage against its quota of the given kind and returns the throttle time. The callback
 // updates the client's usage and computes that time. charge returns 0 if the client has no such quota.

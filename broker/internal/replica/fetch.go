@@ -414,7 +414,7 @@ func (m *Manager) readPartition(params FetchParams, w *FetchPartition, r **Repli
 	case w.Err != nil:
 		return errorResult(w.Err)
 	case *r == nil:
-		if t := m.image.Load().Topic(w.TopicPartition.Topic); t != nil && !w.TopicID.IsZero() && w.TopicID != t.ID {
+		if t := m.Image().Topic(w.TopicPartition.Topic); t != nil && !w.TopicID.IsZero() && w.TopicID != t.ID {
 			return errorResult(kerr.InconsistentTopicID)
 		}
 		var err error
@@ -543,7 +543,7 @@ func (r *Replica) prepareRead(params FetchParams, w *FetchPartition) (f FetchRes
 //
 // The equivalent in Apache Kafka is RackAwareReplicaSelector.
 func (r *Replica) preferredReadReplica(rack string, offset kafka.Offset) (kafka.NodeID, bool) {
-	image := r.manager.image.Load()
+	image := r.manager.Image()
 	inRack := func(id kafka.NodeID) bool {
 		b := image.Broker(id)
 		return b != nil && !b.Fenced && b.Rack != nil && *b.Rack == rack

@@ -144,5 +144,5 @@ func (m *Manager) SetFetchers(number int) {
 			r.follow(registration)
 		}
 	}
-	m.fetchers.startFetches(m.image.Load())
+	m.fetchers.startFetches(m.Image())
 }

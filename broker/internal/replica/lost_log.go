@@ -68,7 +68,7 @@ func (m *Manager) findDisplacedLog(
 // (KIP-858). The other replicas can then elect a leader and commit records without it. It is called periodically while
 // such replicas exist.
 func (m *Manager) reportOfflineAsLost(ctx context.Context) {
-	image, self := m.image.Load(), m.options.NodeID
+	image, self := m.Image(), m.options.NodeID
 	lost := kmsg.AssignReplicasToDirsRequestDirectory{ID: kafka.LostDirectory}
 	for tp := range m.offline.all() {
 		p := image.Partition(tp)

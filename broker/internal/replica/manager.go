@@ -21,6 +21,7 @@ import (
 	"moldau.dev/moldau/broker/internal/replica/partition"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/base/admission"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 )
@@ -66,7 +67,7 @@ type Manager struct {
 	replicas map[kafka.TopicPartition]*Replica
 	topics   topicStats
 
-	image atomic.Pointer[metadata.Image]
+	image atomicptr.Of[metadata.Image]
 
 	produces *purgatory.Purgatory
 	fetches  *purgatory.Purgatory
@@ -110,7 +111,7 @@ func New(options Options) *Manager {
 			moveIn:       newPacer(options.Admission, receiveCostPerKiB),
 		},
 	}
-	m.image.Store(metadata.EmptyImage())
+	atomicptr.Store(&m.image, metadata.EmptyImage())
 	m.fetchers = newFetchers(m)
 	return m
 }
@@ -135,7 +136,7 @@ func (m *Manager) Run(ctx context.Context) error {
 func (m *Manager) now() time.Time { return time.Now() }
 
 // Image returns the metadata image that was applied last.
-func (m *Manager) Image() *metadata.Image { return m.image.Load() }
+func (m *Manager) Image() *metadata.Image { return atomicptr.Load(&m.image) }
 
 // Replica returns this node's replica of a partition. It returns NOT_LEADER_OR_FOLLOWER if the partition is not or not
 // yet hosted here, UNKNOWN_TOPIC_OR_PARTITION if it does not exist, and KAFKA_STORAGE_ERROR if its log or log directory
@@ -150,7 +151,7 @@ func (m *Manager) Replica(tp kafka.TopicPartition) (*Replica, error) {
 			return nil, err
 		}
 		return r, nil
-	case m.image.Load().Partition(tp) == nil:
+	case m.Image().Partition(tp) == nil:
 		return nil, unknownPartitionError(tp)
 	case m.offline.has(tp):
 		return nil, kafka.Errorf(kerr.KafkaStorageError, "the log of %v is offline", tp)
@@ -174,7 +175,7 @@ func (m *Manager) Replicas() []*Replica {
 // Differs from Kafka: a replica whose log directory is offline is not expected to join the ISR. In Kafka, the leader
 // delays every record for such a replica until replica.lag.time.max.ms has passed.
 func (r *Replica) isEligible(id kafka.NodeID, epoch kafka.BrokerEpoch) bool {
-	image := r.manager.image.Load()
+	image := r.manager.Image()
 	b := image.Broker(id)
 	if b == nil || !b.IsActive() || epoch >= 0 && b.Epoch != epoch {
 		return false
@@ -189,12 +190,12 @@ func (r *Replica) isEligible(id kafka.NodeID, epoch kafka.BrokerEpoch) bool {
 
 // isEpochSuperseded reports whether the node has registered again with a broker epoch newer than the given one.
 func (m *Manager) isEpochSuperseded(id kafka.NodeID, epoch kafka.BrokerEpoch) bool {
-	b := m.image.Load().Broker(id)
+	b := m.Image().Broker(id)
 	return epoch >= 0 && b != nil && b.Epoch > epoch
 }
 
 func (m *Manager) isAlive(id kafka.NodeID) bool {
-	b := m.image.Load().Broker(id)
+	b := m.Image().Broker(id)
 	return b != nil && !b.Fenced
 }
 
@@ -205,7 +206,7 @@ func (m *Manager) Apply(delta *metadata.Delta, image *metadata.Image) {
 	defer m.applyMu.Unlock()
 	// Partitions in the first metadata image do not count as newly created, because their logs may already exist on
 	// disk from before the broker started.
-	started := m.image.Swap(image).Offset() >= 0
+	started := atomicptr.Swap(&m.image, image).Offset() >= 0
 	var changed []func()
 	var wakeups fetchWakeups
 	for _, change := range delta.Topics() {
@@ -331,7 +332,7 @@ func (m *Manager) getOrCreateReplica(
 		return nil, err
 	}
 	r = &Replica{manager: m, topicID: topicID, core: partition.New(m.options.NodeID)}
-	r.log.Store(log)
+	atomicptr.Store(&r.log, log)
 	r.lastLogStart.Store(int64(log.LogStartOffset()))
 	r.eligible = r.isEligible
 	log.OnChange(r.recheckWaiters)

@@ -10,6 +10,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -57,7 +58,7 @@ func (r *Replica) lead(epoch kafka.LeaderEpoch, mirrored *metadata.MirroredTopic
 // CheckWritable returns an error if the partition belongs to a mirror. A caller that appends must get the leader epoch
 // first, so that the log rejects the append if the state changes in between.
 func (r *Replica) CheckWritable() error {
-	switch mirrored := r.mirrored.Load(); {
+	switch mirrored := atomicptr.Load(&r.mirrored); {
 	case mirrored == nil:
 		return nil
 	case mirrored.State == mirrortag.Stopping:
@@ -69,7 +70,7 @@ func (r *Replica) CheckWritable() error {
 
 // checkAcceptsMarkers is like CheckWritable for the marker of a local transaction.
 func (r *Replica) checkAcceptsMarkers() error {
-	if mirrored := r.mirrored.Load(); mirrored != nil && mirrored.EndsLocalTransactions() {
+	if mirrored := atomicptr.Load(&r.mirrored); mirrored != nil && mirrored.EndsLocalTransactions() {
 		return nil
 	}
 	return r.CheckWritable()
@@ -79,7 +80,7 @@ func (r *Replica) checkAcceptsMarkers() error {
 // read-only. A failback truncates a log only after its local transactions have ended. A marker that arrives later
 // therefore has no records there, and the result is nil, because an error would block the transactional ID.
 func (r *Replica) MarkerError(err error) error {
-	switch mirrored := r.mirrored.Load(); {
+	switch mirrored := atomicptr.Load(&r.mirrored); {
 	case mirrored == nil || !errors.Is(err, kerr.PolicyViolation):
 		return err
 	case mirrored.IsUntouched, mirrored.State == mirrortag.Unreadable, !mirrored.State.IsReadOnly():
@@ -195,7 +196,7 @@ func (r *Replica) CheckReplicated(epoch kafka.LeaderEpoch) error {
 	if err := cmp.Or(r.core.CheckLeader(), r.core.CheckEpoch(epoch)); err != nil {
 		return err
 	}
-	if mirrored := r.mirrored.Load(); mirrored != nil && mirrored.State == mirrortag.Truncating {
+	if mirrored := atomicptr.Load(&r.mirrored); mirrored != nil && mirrored.State == mirrortag.Truncating {
 		for _, id := range r.core.Registration().Replicas {
 			if !r.core.InISR(id) {
 				return fmt.Errorf("broker %d must truncate its replica too; start it or decommission it", id)

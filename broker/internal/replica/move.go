@@ -12,6 +12,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/base/admission"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -246,6 +247,6 @@ func (mv move) replaceLog(ctx context.Context) error {
 	r.mu.Lock() // Hold the lock so that the high watermark cannot change while the future log replaces the current log.
 	defer r.mu.Unlock()
 	next.SetHighWatermark(r.Log().HighWatermark())
-	r.log.Store(next)
+	atomicptr.Store(&r.log, next)
 	return nil
 }

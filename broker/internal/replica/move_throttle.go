@@ -9,6 +9,7 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/quota/rate"
 	"moldau.dev/moldau/internal/base/admission"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -210,7 +211,7 @@ func (c *catchUp) delay(now time.Time) time.Duration {
 // trackMove updates the set of new replicas whose copying is throttled. The caller must hold Manager.applyMu.
 func (r *Replica) trackMove(p *metadata.Partition) {
 	if p.MoveReason == metadata.NoMoveReason {
-		r.catchUps.Store(nil)
+		atomicptr.Store(&r.catchUps, nil)
 		return
 	}
 	next := map[kafka.NodeID]*catchUp{}
@@ -225,13 +226,13 @@ func (r *Replica) trackMove(p *metadata.Partition) {
 		}
 		next[id].isUrgent.Store(len(p.ISR) < len(p.Replicas)-len(p.AddingReplicas))
 	}
-	r.catchUps.Store(&next)
+	atomicptr.Store(&r.catchUps, &next)
 }
 
 // catchUpOf returns the progress of the replica on the given broker if a move of the controller is adding that replica,
 // and nil otherwise.
 func (r *Replica) catchUpOf(id kafka.NodeID) *catchUp {
-	if all := r.catchUps.Load(); all != nil {
+	if all := atomicptr.Load(&r.catchUps); all != nil {
 		return (*all)[id]
 	}
 	return nil

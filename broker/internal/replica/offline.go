@@ -98,7 +98,7 @@ func (m *Manager) runOfflineRetries(ctx context.Context) error {
 func (m *Manager) retryOffline() {
 	m.applyMu.Lock()
 	defer m.applyMu.Unlock()
-	image := m.image.Load()
+	image := m.Image()
 	for tp, isNew := range m.offline.all() {
 		if topic := image.Topic(tp.Topic); topic != nil && topic.Partition(tp.Partition) != nil {
 			m.applyPartition(topic, tp.Partition, isNew, nil)

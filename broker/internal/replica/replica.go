@@ -14,6 +14,7 @@ import (
 	"moldau.dev/moldau/broker/internal/replica/fetchstats"
 	"moldau.dev/moldau/broker/internal/replica/partition"
 	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -23,7 +24,7 @@ type Replica struct {
 	manager *Manager
 	topicID kafka.UUID
 	// log is replaced when the replica moves to another log directory, with both writeMu and mu held.
-	log   atomic.Pointer[storage.Log]
+	log   atomicptr.Of[storage.Log]
 	stats *TopicStats
 	// eligible caches the method value r.isEligible, so that passing it as a callback does not allocate.
 	eligible func(kafka.NodeID, kafka.BrokerEpoch) bool
@@ -31,9 +32,9 @@ type Replica struct {
 	fetcher *replicaFetcher
 	// tierStart is the leader epoch in which Tier.StartFollower is replacing the log, or nil. The replica must not
 	// fetch in that epoch meanwhile, or it would lose records that it has reported to the leader.
-	tierStart atomic.Pointer[kafka.LeaderEpoch]
+	tierStart atomicptr.Of[kafka.LeaderEpoch]
 	// mirrored is the topic's mirror state in the current leader epoch, or nil. It is stored with mu held.
-	mirrored atomic.Pointer[metadata.MirroredTopic]
+	mirrored atomicptr.Of[metadata.MirroredTopic]
 	// reroutedAt is the Unix time in milliseconds of the last call of markRerouted, or 0.
 	reroutedAt atomic.Int64
 	// lag is the number of offsets by which the log is behind the leader's high watermark.
@@ -42,7 +43,7 @@ type Replica struct {
 	clientBytes atomic.Int64
 	// catchUps holds the progress of the replicas that a move of the controller is adding, by broker. It is nil if
 	// there is no such move. The map is never modified.
-	catchUps atomic.Pointer[map[kafka.NodeID]*catchUp]
+	catchUps atomicptr.Of[map[kafka.NodeID]*catchUp]
 	// scheduled has one bit for each periodicCheck whose next run visits the replica.
 	scheduled atomic.Uint32
 	// lastLogStart is the log start offset that wakeIfLogStartMoved has seen last.
@@ -75,7 +76,7 @@ func (r *Replica) TopicID() kafka.UUID { return r.topicID }
 func (r *Replica) Stats() *TopicStats { return r.stats }
 
 // Log returns the replica's log, for reading its offsets and sizes.
-func (r *Replica) Log() *storage.Log { return r.log.Load() }
+func (r *Replica) Log() *storage.Log { return atomicptr.Load(&r.log) }
 
 // writeLog calls change with the replica's log, and prevents that log from being swapped for another during the call.
 // All writes to the log must use writeLog, except updates of the high watermark.
@@ -183,7 +184,7 @@ func (r *Replica) update(registration partition.Registration, now time.Time, wak
 	r.mu.Lock()
 	begins := r.core.BeginsEpoch(registration)
 	r.core.Update(registration, end, now)
-	r.mirrored.Store(mirrored)
+	atomicptr.Store(&r.mirrored, mirrored)
 	if begins && r.manager.tier != nil && r.Log().Config().Tier.Enabled && r.mayLackStoredRecords() {
 		r.core.Hold()
 	}

@@ -11,6 +11,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/replica/fetcher"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -81,7 +82,8 @@ func (f *replicaFetcher) followDurable(r *Replica, epoch kafka.LeaderEpoch) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if starting := r.tierStart.Load(); f.replicas[r.fetchKey()] == r && (starting == nil || *starting != epoch) {
+	starting := atomicptr.Load(&r.tierStart)
+	if f.replicas[r.fetchKey()] == r && (starting == nil || *starting != epoch) {
 		f.core.Follow(r.fetchKey(), epoch, r.fetchState())
 	}
 }

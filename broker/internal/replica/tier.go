@@ -11,6 +11,7 @@ import (
 	"moldau.dev/moldau/broker/internal/replica/fetcher"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -166,11 +167,11 @@ func (r *Replica) WakeReaders() {
 func (f *replicaFetcher) startFromTier(r *Replica, requested fetcher.Partition) {
 	epoch := &requested.LeaderEpoch
 	f.mu.Lock()
-	r.tierStart.Store(epoch)
+	atomicptr.Store(&r.tierStart, epoch)
 	f.core.Suspend(requested)
 	f.mu.Unlock()
 	f.manager.tier.StartFollower(r, f.leader, *epoch, func() {
-		r.tierStart.CompareAndSwap(epoch, nil)
+		atomicptr.CompareAndSwap(&r.tierStart, epoch, nil)
 		r.resumeFetching(*epoch)
 	})
 }

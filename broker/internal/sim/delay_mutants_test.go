@@ -15,8 +15,8 @@ var switchableBugs = slices.Concat(disklessBugs, []bug{
 			d.Batch = c.Delivery(now.UnixMilli())
 		}`, "delivered . times"),
 	delayBug("skip the outbox of an earlier leader", "delay/leader.go",
-		"case outbox != l.sent.Load()",
-		"case outbox != l.sent.Load() && (outbox.ProducerID == l.producer || !PLANTED)", "is lost"),
+		"case outbox != atomicptr.Load(&l.sent)",
+		"case outbox != atomicptr.Load(&l.sent) && (outbox.ProducerID == l.producer || !PLANTED)", "is lost"),
 	delayBug("deliver during the cut of a backup", "delay/leader.go",
 		"case l.service.opts.IsPaused():", "case l.service.opts.IsPaused() && !PLANTED:", "is lost|delivered . times"),
 	delayBug("continue an old index in the tier", "delay/index.go",

@@ -223,7 +223,7 @@ var bugs = []bug{
 	{
 		name:       "fetch while a follower starts from the tier",
 		file:       "replica/tier.go",
-		right:      "r.tierStart.Store(epoch)",
+		right:      "atomicptr.Store(&r.tierStart, epoch)",
 		wrong:      "",
 		simulation: []string{"./nodes", "-run=TestFollowerStartsFromTheTierOnlyOnce"},
 		violation:  `offset \d+ follows|` + lost,
@@ -240,7 +240,7 @@ var bugs = []bug{
 		name:       "commit transactions while a backup cuts the partitions",
 		file:       "txn/hold.go",
 		right:      "if err := s.awaitCommits(ctx); err != nil {",
-		wrong:      "s.hold.Store(nil); if err := ctx.Err(); err != nil {",
+		wrong:      "atomicptr.Store(&s.hold, nil); if err := ctx.Err(); err != nil {",
 		simulation: append(storeArgs("preferred election"), "-run=TestRestoreSeeds"),
 		violation:  "torn transaction",
 	},

@@ -11,6 +11,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 )
@@ -70,7 +71,7 @@ func (l *Log) AppendAsLeader(b record.Batch, epoch kafka.LeaderEpoch, a producer
 // validate validates a batch and returns the form in which it is stored. It runs without the log's lock because it may
 // decompress the records, which takes much longer than writing them.
 func (l *Log) validate(b record.Batch, origin record.Origin, nowMs int64) (record.Batch, []record.RecordError, error) {
-	s := l.settings.Load()
+	s := atomicptr.Load(&l.settings)
 	v := validations.Get().(*record.Validation)
 	defer validations.Put(v)
 	*v = s.validation

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"moldau.dev/moldau/internal/base/atomicptr"
 )
 
 // idleCheckInterval is how often the Manager closes files that were unused since the last check and performs pending
@@ -50,7 +52,7 @@ func (m *Manager) Run(ctx context.Context) error {
 					do:    d.flushDueLogs,
 					idle:  func() bool { return m.env.timedFlushes.Load() == 0 },
 				},
-				{every: probeInterval, do: d.probe, idle: func() bool { return d.exhaustion.Load() == nil }},
+				{every: probeInterval, do: d.probe, idle: func() bool { return atomicptr.Load(&d.exhaustion) == nil }},
 			}, d.wake)
 		})
 	}
@@ -154,7 +156,7 @@ func (d *logDir) reclaimSpace() {
 
 // checkRetentionError logs an unexpected retention error and reports whether err is nil.
 func (d *logDir) checkRetentionError(l *Log, err error) bool {
-	if err != nil && l.checkUsable() == nil && d.exhaustion.Load() == nil {
+	if err != nil && l.checkUsable() == nil && atomicptr.Load(&d.exhaustion) == nil {
 		d.env.logger.Warn("Could not delete old segments", "partition", l.name, "error", err)
 	}
 	return err == nil

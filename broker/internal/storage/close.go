@@ -12,6 +12,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
 	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -118,7 +119,7 @@ func (m *Manager) sealLogs(ctx context.Context, d *logDir) (dirty []*Log, err er
 // permanent error. A transient error is returned after all logs have been visited.
 func forEachLog(ctx context.Context, logs []*Log, threads int, do func(*Log) error) error {
 	var next atomic.Int64
-	var transient atomic.Pointer[error]
+	var transient atomicptr.Of[error]
 	g, ctx := errgroup.WithContext(ctx)
 	for range min(threads, len(logs)) {
 		g.Go(func() error {
@@ -128,7 +129,7 @@ func forEachLog(ctx context.Context, logs []*Log, threads int, do func(*Log) err
 				}
 				err := do(logs[i])
 				if vfs.IsTransient(err) {
-					transient.Store(&err)
+					atomicptr.Store(&transient, &err)
 				} else if err != nil {
 					return err
 				}
@@ -139,7 +140,7 @@ func forEachLog(ctx context.Context, logs []*Log, threads int, do func(*Log) err
 	if err := g.Wait(); err != nil {
 		return err
 	}
-	if err := transient.Load(); err != nil {
+	if err := atomicptr.Load(&transient); err != nil {
 		return *err
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
 	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
 	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -119,7 +120,7 @@ func (l *Log) adoptTopicID(topicID kafka.UUID) (*Log, error) {
 	case !l.MatchesTopicID(topicID):
 		return nil, kafka.Errorf(kerr.InconsistentTopicID, "the log of %v has topic ID %v, not %v", l.tp, have, topicID)
 	}
-	l.topicID.Store(&topicID)
+	atomicptr.Store(&l.topicID, &topicID)
 	err := checkpoint.WritePartitionMetadataUnsynced(l.dir.env.fs, l.Dir(),
 		checkpoint.PartitionMetadata{TopicID: topicID})
 	l.markDirChanged()
@@ -447,7 +448,7 @@ func (l *Log) close() {
 	l.mu.Lock()
 	l.closed.Store(true)
 	l.mu.Unlock()
-	if l.settings.Load().hasFlushInterval() {
+	if atomicptr.Load(&l.settings).hasFlushInterval() {
 		l.dir.env.timedFlushes.Add(-1)
 	}
 	l.failWaitersOnClose()

@@ -8,6 +8,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
 	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 )
@@ -151,7 +152,7 @@ func newDamagedLog(d *logDir, tp kafka.TopicPartition, path string, c *config.To
 			list = append(list, segment.Open(l.path, s.base, s.size, s.base, d.env.nowMs()))
 		}
 	}
-	l.segments.Store(&list)
+	atomicptr.Store(&l.segments, &list)
 	end := max(k.recoveryPoint, k.logStart, 0)
 	l.logStart.Store(max(int64(k.logStart), 0))
 	l.highWatermark.Store(int64(min(max(k.highWatermark, k.logStart, 0), end)))

@@ -14,6 +14,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -35,7 +36,7 @@ type env struct {
 	// timedFlushes counts the logs that have flush.ms set.
 	timedFlushes atomic.Int64
 	// onSuspect is set by Manager.OnSuspectedDamage.
-	onSuspect atomic.Pointer[func(*Log, kafka.Offset)]
+	onSuspect atomicptr.Of[func(*Log, kafka.Offset)]
 	// flushes records the durations of segment syncs.
 	flushes histogram.Durations
 
@@ -75,7 +76,7 @@ type logDir struct {
 	// cordoned indicates that the directory is listed in cordoned.log.dirs.
 	cordoned atomic.Bool
 
-	failure atomic.Pointer[dirFailure]
+	failure atomicptr.Of[dirFailure]
 	onFail  func(d *logDir, err error)
 
 	// These flags indicate which checkpoint files are out of date.
@@ -103,7 +104,7 @@ type logDir struct {
 	// exhaustion is non-nil while the disk is full or too many files are open. rejected is set whenever an operation
 	// fails for one of those reasons. The background goroutine clears rejected when it checks whether the shortage has
 	// ended.
-	exhaustion atomic.Pointer[Exhaustion]
+	exhaustion atomicptr.Of[Exhaustion]
 	rejected   atomic.Bool
 	// wake signals the background goroutine to check the directory immediately.
 	wake chan struct{}
@@ -158,7 +159,7 @@ type dirFailure struct{ err error }
 
 // err returns the error that took the directory offline, or nil if it is online.
 func (d *logDir) err() error {
-	if f := d.failure.Load(); f != nil {
+	if f := atomicptr.Load(&d.failure); f != nil {
 		return f.err
 	}
 	return nil
@@ -166,7 +167,7 @@ func (d *logDir) err() error {
 
 // fail takes the directory offline. Only the first error is recorded.
 func (d *logDir) fail(err error) {
-	if d.failure.CompareAndSwap(nil, &dirFailure{err}) && d.onFail != nil {
+	if atomicptr.CompareAndSwap(&d.failure, nil, &dirFailure{err}) && d.onFail != nil {
 		d.onFail(d, err)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -29,7 +30,7 @@ type Exhaustion struct {
 func (m *Manager) Exhaustions() []Exhaustion {
 	var all []Exhaustion
 	for _, d := range m.dirs {
-		if s := d.exhaustion.Load(); s != nil && d.err() == nil {
+		if s := atomicptr.Load(&d.exhaustion); s != nil && d.err() == nil {
 			all = append(all, *s)
 		}
 	}
@@ -41,7 +42,7 @@ func (l *Log) IsDiskFull() bool { return l.dir.isFull() }
 
 // isFull reports whether the directory's disk is full.
 func (d *logDir) isFull() bool {
-	s := d.exhaustion.Load()
+	s := atomicptr.Load(&d.exhaustion)
 	return s != nil && vfs.Classify(s.Err) == vfs.Full
 }
 
@@ -55,14 +56,14 @@ func (d *logDir) recordIfTransient(err error) bool {
 	d.rejected.Store(true)
 	now := &Exhaustion{Dir: d.path, Since: d.env.now(), Err: err}
 	for {
-		before := d.exhaustion.Load()
+		before := atomicptr.Load(&d.exhaustion)
 		if before != nil && vfs.Classify(before.Err) <= vfs.Classify(err) {
 			return true
 		}
 		if before != nil {
 			now.Since = before.Since
 		}
-		if d.exhaustion.CompareAndSwap(before, now) {
+		if atomicptr.CompareAndSwap(&d.exhaustion, before, now) {
 			break
 		}
 	}
@@ -113,9 +114,9 @@ const probeBytes = 1 << 20
 // again if no operation has failed since the previous call and a test write succeeds. The test write is needed on a
 // node without write traffic.
 func (d *logDir) probe() {
-	s := d.exhaustion.Load()
+	s := atomicptr.Load(&d.exhaustion)
 	if s == nil || d.err() != nil || d.rejected.Swap(false) || d.tryWrite() != nil ||
-		!d.exhaustion.CompareAndSwap(s, nil) {
+		!atomicptr.CompareAndSwap(&d.exhaustion, s, nil) {
 		return
 	}
 	d.env.logger.Info("The log directory is writable again",

@@ -13,6 +13,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -83,9 +84,9 @@ func (l *Log) initSegments(first *segment.Segment, topicID kafka.UUID) {
 	first.MarkNoTxnIndex()
 	l.markDirChanged()
 	l.epochs = leaderepoch.New(l.dir.disk, filepath.Join(l.Dir(), leaderepoch.File))
-	l.segments.Store(&[]*segment.Segment{first})
+	atomicptr.Store(&l.segments, &[]*segment.Segment{first})
 	if !topicID.IsZero() {
-		l.topicID.Store(&topicID)
+		atomicptr.Store(&l.topicID, &topicID)
 	}
 }
 
@@ -160,7 +161,7 @@ func (l *loader) loadTopicID() error {
 		return err
 	}
 	if !m.TopicID.IsZero() {
-		l.log.topicID.Store(&m.TopicID)
+		atomicptr.Store(&l.log.topicID, &m.TopicID)
 	}
 	return nil
 }
@@ -317,7 +318,7 @@ func (l *loader) openSegments() error {
 			timeIndex: true,
 		})
 	}
-	l.log.segments.Store(&list)
+	atomicptr.Store(&l.log.segments, &list)
 	return l.rebuildSealedIndexes()
 }
 
@@ -479,7 +480,7 @@ func (l *loader) removeFailedRolls(i int) ([]*segment.Segment, error) {
 		}
 		list = slices.Delete(list, i+1, i+2)
 	}
-	l.log.segments.Store(&list)
+	atomicptr.Store(&l.log.segments, &list)
 	return list, nil
 }
 
@@ -538,7 +539,7 @@ func (l *loader) truncateAfterSegment(i int, trailing segment.TrailingBytes) (ka
 		}
 	}
 	kept := list[: i+1 : i+1]
-	l.log.segments.Store(&kept)
+	atomicptr.Store(&l.log.segments, &kept)
 	end := kept[i].NextOffset()
 	l.log.producers.SetMapEndOffset(end)
 	return end, nil

@@ -11,6 +11,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/base/invariant"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -26,9 +27,9 @@ type Log struct {
 	// damage is set when the log is opened if its files are corrupt or incomplete. It never changes.
 	damage error
 
-	settings atomic.Pointer[settings]
+	settings atomicptr.Of[settings]
 	jitterMs atomic.Int64 // jitterMs is subtracted from segment.ms for the active segment.
-	topicID  atomic.Pointer[kafka.UUID]
+	topicID  atomicptr.Of[kafka.UUID]
 
 	// The log start offset, log end offset and high watermark can be read without a lock. They are changed while mu is
 	// held, except by SetHighWatermark.
@@ -36,7 +37,7 @@ type Log struct {
 	logEnd        atomic.Int64
 	highWatermark atomic.Int64
 	// unstable holds the transactions that are open, or whose markers are not yet replicated.
-	unstable atomic.Pointer[producerstate.Unstable]
+	unstable atomicptr.Of[producerstate.Unstable]
 	// recovery is the recovery point. All records below it are on disk.
 	recovery atomic.Int64
 	// cleaned is the offset up to which the log is compacted, or 0 if it has never been compacted.
@@ -49,7 +50,7 @@ type Log struct {
 	// indexEnd is the argument of SetIndexEnd.
 	indexEnd atomic.Int64
 	// segments is the list of segments in offset order. It is never empty and is updated by copy-on-write.
-	segments atomic.Pointer[[]*segment.Segment]
+	segments atomicptr.Of[[]*segment.Segment]
 	// truncations is incremented at the start and at the end of each truncation. It is odd while a truncation is
 	// unfinished, which includes a truncation that failed.
 	truncations atomic.Uint32
@@ -118,7 +119,7 @@ func (l *Log) TopicPartition() kafka.TopicPartition { return l.tp }
 
 // TopicID returns the topic ID, or zero if it is unknown.
 func (l *Log) TopicID() kafka.UUID {
-	if id := l.topicID.Load(); id != nil {
+	if id := atomicptr.Load(&l.topicID); id != nil {
 		return *id
 	}
 	return kafka.UUID{}
@@ -142,17 +143,17 @@ func (l *Log) Offline() error {
 }
 
 // Config returns the topic configuration.
-func (l *Log) Config() *config.Topic { return l.settings.Load().config }
+func (l *Log) Config() *config.Topic { return atomicptr.Load(&l.settings).config }
 
 // UpdateConfig replaces the topic configuration. The new configuration applies to subsequent appends and to the records
 // that are already stored.
 func (l *Log) UpdateConfig(c *config.Topic) {
 	s := l.dir.env.settingsFor(c)
-	if current := l.settings.Load(); current != nil && current.config.Table.Enabled != c.Table.Enabled {
+	if current := atomicptr.Load(&l.settings); current != nil && current.config.Table.Enabled != c.Table.Enabled {
 		l.tableEnd.Store(0)
 		l.retentionTarget.Store(0)
 	}
-	old := l.settings.Swap(s)
+	old := atomicptr.Swap(&l.settings, s)
 	if old == nil || old.hasFlushInterval() != s.hasFlushInterval() {
 		switch {
 		case s.hasFlushInterval():
@@ -180,14 +181,14 @@ func (l *Log) UpdateConfig(c *config.Topic) {
 // limitsLocked returns the limits at which the active segment is rolled, including this log's random jitter for
 // segment.ms.
 func (l *Log) limitsLocked() segment.Limits {
-	limits := l.settings.Load().limits
+	limits := atomicptr.Load(&l.settings).limits
 	limits.SegmentMs -= l.jitterMs.Load()
 	limits.OwnerPreallocates = l.dir.env.mayRoll != nil
 	return limits
 }
 
 // segmentList returns the log's segments. The caller must not modify the slice.
-func (l *Log) segmentList() []*segment.Segment { return *l.segments.Load() }
+func (l *Log) segmentList() []*segment.Segment { return *atomicptr.Load(&l.segments) }
 
 // activeSegment returns the active segment, which receives the appends.
 func (l *Log) activeSegment() *segment.Segment {

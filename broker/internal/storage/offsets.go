@@ -7,6 +7,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
 	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -22,7 +23,7 @@ func (l *Log) HighWatermark() kafka.Offset { return kafka.Offset(l.highWatermark
 // LastStableOffset returns the offset below which every transaction is committed or aborted.
 func (l *Log) LastStableOffset() kafka.Offset {
 	high := l.HighWatermark()
-	if first, ok := l.unstable.Load().FirstOffset(high); ok {
+	if first, ok := atomicptr.Load(&l.unstable).FirstOffset(high); ok {
 		return min(high, max(first, l.LogStartOffset()))
 	}
 	return high
@@ -92,7 +93,7 @@ func (l *Log) setHighWatermarkSlow(offset kafka.Offset) kafka.Offset {
 // without a lock. It is called after a transaction has begun or ended.
 func (l *Log) updateUnstableLocked() {
 	l.producers.OnHighWatermark(l.HighWatermark())
-	l.unstable.Store(l.producers.Unstable())
+	atomicptr.Store(&l.unstable, l.producers.Unstable())
 }
 
 // restoreUnstableLocked recomputes which transactions limit the last stable offset. It is called after the producer

@@ -5,6 +5,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 )
@@ -49,7 +50,7 @@ func (l *Log) appendEachLocked(batches []byte, nowMs int64) error {
 func (l *Log) rollForReferenceLocked(b record.Batch, nowMs int64) error {
 	active := l.activeSegment()
 	held, err := active.References()
-	limit := min(l.settings.Load().limits.SegmentBytes, maxReferencedBytes)
+	limit := min(atomicptr.Load(&l.settings).limits.SegmentBytes, maxReferencedBytes)
 	if active.Size() == 0 || err == nil && held.Count > 0 && held.Bytes+int64(b.ResolvedSize()) <= limit {
 		return nil
 	}

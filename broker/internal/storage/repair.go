@@ -12,6 +12,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 )
@@ -282,7 +283,7 @@ func (r *repair) copyRecords(source Source, from, end kafka.Offset) error {
 	var size int64 // size counts the current output with its references resolved, as the tier must store it.
 	err := r.fetchBatches([]Source{source}, next, from, end, func(b record.Batch) error {
 		out := r.outputs[len(r.outputs)-1]
-		full := size > 0 && size+int64(b.ResolvedSize()) > r.log.settings.Load().limits.SegmentBytes
+		full := size > 0 && size+int64(b.ResolvedSize()) > atomicptr.Load(&r.log.settings).limits.SegmentBytes
 		if full || !out.segment.CanHoldOffset(b.LastOffset()) {
 			if b.LastOffset()-next > math.MaxInt32 {
 				next = b.BaseOffset()

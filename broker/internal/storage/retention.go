@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 )
@@ -154,7 +155,7 @@ func (l *Log) expiredLocked(nowMs int64) (expiredSegments, error) {
 
 // expiredBelowLocked returns the leading segments that have expired and have no records at or above limit.
 func (l *Log) expiredBelowLocked(limit kafka.Offset, nowMs int64) (expiredSegments, error) {
-	list, c, start := l.segmentList(), l.settings.Load().config, l.LogStartOffset()
+	list, c, start := l.segmentList(), atomicptr.Load(&l.settings).config, l.LogStartOffset()
 	excess, deletes := int64(-1), c.Cleanup.Delete && !c.IsMirrored && !l.future.Load() && !l.IsTiered()
 	if deletes && c.RetentionBytes >= 0 {
 		excess = l.Size() - c.RetentionBytes
@@ -279,7 +280,7 @@ func (l *Log) detachSegments(reason string, end func() kafka.Offset) ([]*segment
 		size += s.Size()
 	}
 	gone, kept := list[:n:n], list[n:len(list):len(list)]
-	l.segments.Store(&kept)
+	atomicptr.Store(&l.segments, &kept)
 	if l.RecoveryPoint() < kept[0].BaseOffset() {
 		l.recovery.Store(int64(kept[0].BaseOffset()))
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -74,7 +75,7 @@ func (l *Log) addSegmentLocked(base kafka.Offset, nowMs int64) error {
 	}
 	l.dirEntries.Changed(l.dir.disk)
 	grown := append(slices.Clip(l.segmentList()), next)
-	l.segments.Store(&grown)
+	atomicptr.Store(&l.segments, &grown)
 	l.requestBackgroundSync(l.LogEndOffset())
 	return nil
 }
@@ -91,7 +92,7 @@ func (l *Log) replaceEmptyLocked(base kafka.Offset, nowMs int64) error {
 	next.MarkNoTxnIndex()
 	replaced := slices.Clone(list)
 	replaced[last] = next
-	l.segments.Store(&replaced)
+	atomicptr.Store(&l.segments, &replaced)
 	l.dirEntries.Changed(l.dir.disk)
 	return nil
 }

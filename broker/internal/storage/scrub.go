@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -81,12 +82,12 @@ func (l *Log) damagedReadError(s *segment.Segment, from kafka.Offset) error {
 // OnSuspectedDamage sets a function that is called when a read or a compaction meets corrupt data in the segment with
 // the given base offset. The function must not block, because locks may be held.
 func (m *Manager) OnSuspectedDamage(report func(l *Log, base kafka.Offset)) {
-	m.env.onSuspect.Store(&report)
+	atomicptr.Store(&m.env.onSuspect, &report)
 }
 
 func (l *Log) reportSuspect(corrupt *segment.CorruptError) {
 	base, _, ok := segment.ParseFileName(filepath.Base(corrupt.File))
-	if report := l.dir.env.onSuspect.Load(); ok && report != nil {
+	if report := atomicptr.Load(&l.dir.env.onSuspect); ok && report != nil {
 		(*report)(l, base)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -102,7 +103,7 @@ func (l *Log) commitSwap(cleaned []*replacement, old []*segment.Segment, check f
 	}
 	list := l.segmentList()
 	first := slices.Index(list, old[0])
-	l.segments.Store(new(slices.Replace(slices.Clone(list), first, first+len(old), added...)))
+	atomicptr.Store(&l.segments, new(slices.Replace(slices.Clone(list), first, first+len(old), added...)))
 	return nil
 }
 

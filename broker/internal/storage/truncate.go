@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -115,7 +116,7 @@ func (l *Log) beginTruncationLocked(offset kafka.Offset) error {
 	l.cleaned.Store(min(l.cleaned.Load(), int64(end)))
 	l.logEnd.Store(int64(end))
 	l.truncated = list[keep:]
-	l.segments.Store(new(slices.Clone(list[:keep])))
+	atomicptr.Store(&l.segments, new(slices.Clone(list[:keep])))
 	l.epochs.TruncateFromEnd(end)
 	l.invalidateProducersLocked()
 	l.failTruncatedWaiters(end)
@@ -145,14 +146,14 @@ func (l *Log) beginFullTruncationLocked(offset kafka.Offset) error {
 	next.MarkNoTxnIndex()
 	l.truncations.Add(1)
 	l.truncated = l.segmentList()
-	l.segments.Store(&[]*segment.Segment{next})
+	atomicptr.Store(&l.segments, &[]*segment.Segment{next})
 	// Reset the recovery point, because a crash during the full truncation may leave any of the old segments missing.
 	l.recovery.Store(0)
 	l.cleaned.Store(0)
 	l.logStart.Store(int64(offset))
 	l.highWatermark.Store(int64(offset))
 	l.logEnd.Store(int64(offset))
-	l.unstable.Store(nil)
+	atomicptr.Store(&l.unstable, nil)
 	l.epochs.Clear()
 	l.invalidateProducersLocked()
 	l.failTruncatedWaiters(offset)

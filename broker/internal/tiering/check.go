@@ -16,6 +16,7 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
 	"moldau.dev/moldau/broker/internal/tiering/remoteread"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/verdict"
@@ -220,7 +221,7 @@ func (c *check) finish(err error) {
 // run reads the metadata both before and after the listing. A segment must have its objects if it was finished before,
 // and an object is an orphan only if neither version has its segment.
 func (c *check) run(ctx context.Context) error {
-	if err := c.m.ConfirmOwner(ctx); err != nil && c.m.owner.Load().failure != nil {
+	if err := c.m.ConfirmOwner(ctx); err != nil && atomicptr.Load(&c.m.owner).failure != nil {
 		return err // All segments would seem to be missing from the wrong store.
 	}
 	if err := c.m.checkFormerOwners(ctx); err != nil {

@@ -24,6 +24,7 @@ import (
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
 	"moldau.dev/moldau/broker/internal/tiering/remoteread"
 	"moldau.dev/moldau/internal/base/admission"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -109,7 +110,7 @@ type Manager struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	tasks  sync.WaitGroup
-	owner  atomic.Pointer[ownership]
+	owner  atomicptr.Of[ownership]
 	claim  claimState
 	// busyUploaders is the number of uploads that hold a slot.
 	busyUploaders atomic.Int64
@@ -141,7 +142,7 @@ func New(o Options) (*Manager, error) {
 	m.compactors = slots.New(func() int { return max(o.Config().LogCleanerThreads, 1) })
 	m.keepers = slots.New(func() int { return 1 })
 	m.followerStarts = slots.New(func() int { return max(m.settings().FollowerStarts, m.settings().Readers) })
-	m.owner.Store(&ownership{err: errUnchecked})
+	atomicptr.Store(&m.owner, &ownership{err: errUnchecked})
 	m.claim.appeared = make(chan struct{}, 1)
 	var err error
 	m.cache, err = remoteread.New(remoteread.Options{

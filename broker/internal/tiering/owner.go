@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/objstore"
@@ -93,7 +94,7 @@ func (m *Manager) CheckWritable() error {
 	if m.settings().ReadOnly {
 		return errReadOnly
 	}
-	switch o := m.owner.Load(); {
+	switch o := atomicptr.Load(&m.owner); {
 	case errors.Is(o.failure, errWrongStore):
 		return o.failure
 	case o.err == nil && !m.claim.isConfirmed.Load():
@@ -116,7 +117,7 @@ func (m *Manager) PrepareUpload(ctx context.Context) error {
 }
 
 // OwnerFailure returns the error of the last attempt to read the store's owner, or nil.
-func (m *Manager) OwnerFailure() error { return m.owner.Load().failure }
+func (m *Manager) OwnerFailure() error { return atomicptr.Load(&m.owner).failure }
 
 // CheckOwner returns ErrForeignStore if the broker must not start. It returns nil if the store is unavailable, because
 // the broker can still serve its local records.
@@ -164,7 +165,7 @@ func (m *Manager) wrongStoreError(generation int) error {
 // checkSameStore returns an error if the last known owner object is gone or has changed. The mount point of a directory
 // store looks like an empty store, and must not receive the only copy of any records.
 func (m *Manager) checkSameStore(ctx context.Context) error {
-	o := m.owner.Load()
+	o := atomicptr.Load(&m.owner)
 	if o.generation == 0 {
 		return nil
 	}
@@ -245,10 +246,10 @@ func (m *Manager) TakeOver(ctx context.Context, check func(context.Context) erro
 
 // FormerOwners returns the number of clusters that have owned the store before its current owner, as far as this broker
 // knows. It is exact after TakeOver, unless the cluster is read-only.
-func (m *Manager) FormerOwners() int { return max(m.owner.Load().generation-1, 0) }
+func (m *Manager) FormerOwners() int { return max(atomicptr.Load(&m.owner).generation-1, 0) }
 
 // UsedNumbers returns the highest numbers of all owners. It is exact when FormerOwners is.
-func (m *Manager) UsedNumbers() UsedNumbers { return m.owner.Load().used }
+func (m *Manager) UsedNumbers() UsedNumbers { return atomicptr.Load(&m.owner).used }
 
 // ownNumbers returns the numbers for this cluster's owner object.
 func (m *Manager) ownNumbers() UsedNumbers {
@@ -266,11 +267,11 @@ func (m *Manager) ownNumbers() UsedNumbers {
 type claimRule func(o *ownership) (bool, error)
 
 func (m *Manager) updateOwner(ctx context.Context, shouldClaim claimRule) error {
-	before := m.owner.Load()
+	before := atomicptr.Load(&m.owner)
 	o := *before
 	o.failure = m.refreshOwner(ctx, &o, shouldClaim)
-	for o.generation >= before.generation && !m.owner.CompareAndSwap(before, &o) {
-		before = m.owner.Load()
+	for o.generation >= before.generation && !atomicptr.CompareAndSwap(&m.owner, before, &o) {
+		before = atomicptr.Load(&m.owner)
 	}
 	if o.failure != nil {
 		return o.failure
@@ -363,7 +364,7 @@ func (m *Manager) ownerError(o *ownership, self owner) error {
 
 // Health returns the reason why the broker cannot use its store, or nil.
 func (m *Manager) Health() error {
-	o := m.owner.Load()
+	o := atomicptr.Load(&m.owner)
 	if o.failure != nil || m.settings().ReadOnly {
 		return o.failure
 	}
@@ -379,9 +380,9 @@ func (m *Manager) runOwnership() {
 		err := m.ConfirmOwner(m.ctx)
 		if err == nil && m.IsLowestBroker() {
 			if err = m.writeHeartbeat(m.ctx, &beat); err != nil {
-				o := *m.owner.Load()
+				o := *atomicptr.Load(&m.owner)
 				o.failure = err
-				m.owner.Store(&o)
+				atomicptr.Store(&m.owner, &o)
 			}
 			m.checkPeriodically()
 		}
@@ -398,7 +399,7 @@ func (m *Manager) runOwnership() {
 			m.opts.Logger.Info("The object store works again", "store", m.opts.Store.String())
 		}
 		delay = heartbeatInterval
-		if m.owner.Load().generation == 0 && !m.settings().ReadOnly {
+		if atomicptr.Load(&m.owner).generation == 0 && !m.settings().ReadOnly {
 			delay = time.Second
 		}
 		if !wasWritable && m.CheckWritable() == nil {

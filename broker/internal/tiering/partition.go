@@ -15,6 +15,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
 	"moldau.dev/moldau/internal/base/admission"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -27,7 +28,7 @@ type partition struct {
 	id      remotemeta.Partition
 	replica *replica.Replica
 	addedAt time.Time
-	cached  atomic.Pointer[cachedView]
+	cached  atomicptr.Of[cachedView]
 	// awaitsMetadata is true if a read waits for the Index to catch up.
 	awaitsMetadata atomic.Bool
 
@@ -49,7 +50,7 @@ type cachedView struct {
 
 // view returns the remote segments that belong to the replica's log.
 func (p *partition) view() *remotemeta.View {
-	history, c := p.replica.Log().Epochs(), p.cached.Load()
+	history, c := p.replica.Log().Epochs(), atomicptr.Load(&p.cached)
 	p.m.meta.Read(func(x *remotemeta.Index) {
 		if version := x.Version(p.id); c == nil || c.version != version || !slices.Equal(c.history, history) {
 			next := &cachedView{View: remotemeta.NewView(x.Segments(p.id), history), version: version, history: history}
@@ -59,7 +60,7 @@ func (p *partition) view() *remotemeta.View {
 				next.lastEnd = c.lastEnd
 			}
 			c = next
-			p.cached.Store(c)
+			atomicptr.Store(&p.cached, c)
 		}
 	})
 	return c.View
@@ -102,7 +103,7 @@ type term struct {
 	// synced is true once the Index has all records about the partition that were written before this term.
 	synced atomic.Bool
 	// kept holds the IDs of the segments that await deletion but are part of a restore point.
-	kept atomic.Pointer[map[kafka.UUID]bool]
+	kept atomicptr.Of[map[kafka.UUID]bool]
 
 	maintenance, uploads, purges, compactions, keeping task
 	// seen is the state of the replica when the last maintenance began, and maintainedAt is that time.

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -42,7 +43,7 @@ func (t *term) purge(ctx context.Context) error {
 		}
 	}
 	kept, err := t.m.finishDeletions(ctx, t.id, t.view().Deleting, s.config.FileDeleteDelayMs)
-	t.kept.Store(&kept)
+	atomicptr.Store(&t.kept, &kept)
 	return err
 }
 

@@ -13,6 +13,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
 	"moldau.dev/moldau/broker/internal/tiering/remoteread"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -103,7 +104,7 @@ func (m *Manager) End(r *replica.Replica) (kafka.Offset, bool) {
 	if _, ok := view.At(end - 1); ok {
 		return end, true
 	}
-	end = p.cached.Load().lastEnd
+	end = atomicptr.Load(&p.cached).lastEnd
 	return end, end > 0 && end <= r.Log().LogStartOffset()
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/tiering/remotemeta"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 )
@@ -127,7 +128,7 @@ func (t *term) status() storetag.PartitionStatus {
 		}
 	}
 	var kept map[kafka.UUID]bool
-	if stored := t.kept.Load(); stored != nil {
+	if stored := atomicptr.Load(&t.kept); stored != nil {
 		kept = *stored
 	}
 	// The lag includes the segments whose deletion waits for a replica outside the ISR.

@@ -14,6 +14,7 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/broker/internal/txn/txnstate"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension"
@@ -58,7 +59,7 @@ func (s *Service) scanOpenTransactions(ctx context.Context) {
 				"partitions", n, "hint", "run moldau transactions find-hanging")
 		}
 		if len(suspects) == 0 {
-			s.awaitingCommit.Store(nil)
+			atomicptr.Store(&s.awaitingCommit, nil)
 			continue
 		}
 		if err := s.endHanging(ctx, suspects); err != nil && len(late) > 0 && ctx.Err() == nil {
@@ -72,7 +73,7 @@ func (s *Service) scanOpenTransactions(ctx context.Context) {
 // AwaitsSecondPhase reports whether this broker leads the partition, and has found the same transaction with two-phase
 // commit open there in its last two scans.
 func (s *Service) AwaitsSecondPhase(tp kafka.TopicPartition) bool {
-	partitions := s.awaitingCommit.Load()
+	partitions := atomicptr.Load(&s.awaitingCommit)
 	return partitions != nil && (*partitions)[tp]
 }
 
@@ -148,7 +149,7 @@ func (s *Service) endHanging(ctx context.Context, suspects map[openTxn]producers
 			CoordinatorEpoch: max(e.CoordinatorEpoch, 0), IfUnchanged: &e,
 		}})
 	}
-	s.awaitingCommit.Store(&awaitingCommit)
+	atomicptr.Store(&s.awaitingCommit, &awaitingCommit)
 	for i, failures := range s.WriteMarkers(ctx, hanging) {
 		m := hanging[i]
 		if len(failures) == 0 {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker/internal/txn/txnstate"
+	"moldau.dev/moldau/internal/base/atomicptr"
 )
 
 // errHeld indicates that a commit must wait for the end of a CommitHold.
@@ -26,7 +27,7 @@ type CommitHold struct {
 // hold is active, or if ctx ends first.
 func (s *Service) HoldCommits(ctx context.Context, lease time.Duration) (*CommitHold, error) {
 	h := &CommitHold{ended: make(chan struct{})}
-	if previous := s.hold.Load(); previous.isActive() || !s.hold.CompareAndSwap(previous, h) {
+	if previous := atomicptr.Load(&s.hold); previous.isActive() || !atomicptr.CompareAndSwap(&s.hold, previous, h) {
 		return nil, errors.New("another backup holds the transaction commits")
 	}
 	h.lease = time.AfterFunc(lease, func() { close(h.ended) })
@@ -38,7 +39,7 @@ func (s *Service) HoldCommits(ctx context.Context, lease time.Duration) (*Commit
 }
 
 // HoldsCommits reports whether a CommitHold is active.
-func (s *Service) HoldsCommits() bool { return s.hold.Load().isActive() }
+func (s *Service) HoldsCommits() bool { return atomicptr.Load(&s.hold).isActive() }
 
 // Release ends the hold, and reports whether it was active until now.
 func (h *CommitHold) Release() (wasActive bool) {

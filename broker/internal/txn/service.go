@@ -19,6 +19,7 @@ import (
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/txn/txnstate"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/protocol"
@@ -73,9 +74,9 @@ type Service struct {
 	// sooner. It has capacity 1.
 	elected chan struct{}
 	// hold is the latest hold of commits. It is nil before the first backup.
-	hold atomic.Pointer[CommitHold]
+	hold atomicptr.Of[CommitHold]
 	// awaitingCommit holds the results of AwaitsSecondPhase. It may be nil.
-	awaitingCommit atomic.Pointer[map[kafka.TopicPartition]bool]
+	awaitingCommit atomicptr.Of[map[kafka.TopicPartition]bool]
 
 	mu      sync.Mutex // mu guards stopped, and ensures that no task starts after stopped is set.
 	stopped bool
@@ -225,7 +226,7 @@ func (s *Service) EndTxn(
 	for {
 		d := s.decide(ctx, req, clientWaitTimeout,
 			func(sh *shard, now time.Time, req txnstate.Request) txnstate.Decision {
-				if outcome == txnstate.Commit && s.hold.Load().isActive() {
+				if outcome == txnstate.Commit && atomicptr.Load(&s.hold).isActive() {
 					return txnstate.Decision{Result: txnstate.Result{Soft: true}, Err: errHeld}
 				}
 				return sh.EndTxn(now, req, outcome)
@@ -234,7 +235,7 @@ func (s *Service) EndTxn(
 			return d.Producer, d.Err
 		}
 		select {
-		case <-s.hold.Load().ended:
+		case <-atomicptr.Load(&s.hold).ended:
 		case <-ctx.Done():
 			return coordinator.NoProducer, responseError(ctx.Err())
 		}

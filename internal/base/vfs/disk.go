@@ -5,6 +5,8 @@ import (
 	"io/fs"
 	"sync"
 	"sync/atomic"
+
+	"moldau.dev/moldau/internal/base/atomicptr"
 )
 
 // Disk is a file system that tracks which changes have been synced. Code that modifies a file or directory must record
@@ -22,7 +24,7 @@ type Disk struct {
 	generation atomic.Int64
 	// durable is the generation below which all changes have been synced to disk.
 	durable atomic.Int64
-	failure atomic.Pointer[error]
+	failure atomicptr.Of[error]
 }
 
 // NewDisk returns fsys if it is already a *Disk. Otherwise it returns a Disk that syncs each file and directory
@@ -84,7 +86,7 @@ func (d *Disk) Close() error {
 }
 
 func (d *Disk) err() error {
-	if err := d.failure.Load(); err != nil {
+	if err := atomicptr.Load(&d.failure); err != nil {
 		return *err
 	}
 	return nil
@@ -93,7 +95,7 @@ func (d *Disk) err() error {
 // recordFailure stores err if it is the first permanent sync error, and returns err.
 func (d *Disk) recordFailure(err error) error {
 	if err != nil && !IsTransient(err) && !errors.Is(err, fs.ErrNotExist) {
-		d.failure.CompareAndSwap(nil, &err)
+		atomicptr.CompareAndSwap(&d.failure, nil, &err)
 	}
 	return err
 }

@@ -45,7 +45,7 @@ type scratch struct {
 	// buffer is idle, its memory is referenced only by the weak pointer "kept", so that the garbage collector can free
 	// it.
 	large chan *scratch
-	kept  weak.Pointer[[]byte]
+	kept  interface{ Value() *[]byte }
 }
 
 // maxPooledScratch is the largest buffer capacity that scratchPool retains, so that one large batch does not pin its
@@ -122,8 +122,10 @@ func (b Batch) decompressThrottled(maxSize int) ([]byte, *scratch, error) {
 		return payload, s, err
 	}
 	large := <-largeScratches
-	if memory := large.kept.Value(); memory != nil {
-		large.buf = *memory
+	if large.kept != nil {
+		if memory := large.kept.Value(); memory != nil {
+			large.buf = *memory
+		}
 	}
 	return b.decompressInto(large, maxSize)
 }

@@ -10,7 +10,6 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/jcmturner/gofork/encoding/asn1"
@@ -23,6 +22,8 @@ import (
 	"github.com/jcmturner/gokrb5/v8/iana/msgtype"
 	"github.com/jcmturner/gokrb5/v8/messages"
 	"github.com/jcmturner/gokrb5/v8/types"
+
+	"moldau.dev/moldau/internal/base/atomicptr"
 )
 
 // maxTokenSize limits the bytes that gokrb5 parses for an unauthenticated client. Active Directory issues the largest
@@ -227,7 +228,7 @@ const maxReplays = 1 << 18
 // ReplayCache remembers Kerberos authenticators for as long as they are valid, in order to detect replays (RFC 4120,
 // section 3.2.3). The zero value is an empty cache. It is safe for concurrent use.
 type ReplayCache struct {
-	notBefore atomic.Pointer[time.Time]
+	notBefore atomicptr.Of[time.Time]
 
 	mu           sync.Mutex // mu guards the fields below.
 	newer, older map[[16]byte]bool
@@ -236,10 +237,10 @@ type ReplayCache struct {
 
 // RejectBefore rejects all authenticators that are older than start. Pass the start of the process, because the cache
 // does not know the authenticators that an earlier process has accepted.
-func (r *ReplayCache) RejectBefore(start time.Time) { r.notBefore.Store(&start) }
+func (r *ReplayCache) RejectBefore(start time.Time) { atomicptr.Store(&r.notBefore, &start) }
 
 func (r *ReplayCache) isTooOld(created time.Time) bool {
-	start := r.notBefore.Load()
+	start := atomicptr.Load(&r.notBefore)
 	return start != nil && created.Before(*start)
 }
 

@@ -19,6 +19,8 @@ import (
 	"sync"
 	"sync/atomic"
 	_ "unsafe" // The directive go:linkname requires this import.
+
+	"moldau.dev/moldau/internal/base/atomicptr"
 )
 
 // Values holds one T for each CPU. The zero value is ready to use, and each T starts as its zero value. The number of
@@ -27,7 +29,7 @@ import (
 // Local, All and Len are functions, because Go would compile methods again in each package that uses a struct with
 // such a field.
 type Values[T any] struct {
-	copies atomic.Pointer[[]padded[T]]
+	copies atomicptr.Of[[]padded[T]]
 }
 
 // padded keeps a value out of the cache lines of its neighbors in memory.
@@ -62,10 +64,10 @@ func All[T any](v *Values[T]) iter.Seq[*T] {
 func Len[T any](v *Values[T]) int { return len(load(v)) }
 
 func load[T any](v *Values[T]) []padded[T] {
-	if v.copies.Load() == nil {
-		v.copies.CompareAndSwap(nil, new(make([]padded[T], runtime.GOMAXPROCS(0))))
+	if atomicptr.Load(&v.copies) == nil {
+		atomicptr.CompareAndSwap(&v.copies, nil, new(make([]padded[T], runtime.GOMAXPROCS(0))))
 	}
-	return *v.copies.Load()
+	return *atomicptr.Load(&v.copies)
 }
 
 // current returns the index of the P that runs the caller. Go has no public function for this, but sync.Pool uses

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker/internal/base/percpu"
+	"moldau.dev/moldau/internal/base/atomicptr"
 )
 
 // Operation is a delayed operation. The caller sets the exported fields, passes the operation to Watch, and must not
@@ -38,7 +39,7 @@ type Operation struct {
 	pins atomic.Int32
 	// heap is the timer heap that Watch has chosen for the operation, or nil. timerIndex is the operation's index in
 	// it plus one, or 0 if it is not there. timerIndex is guarded by the heap's lock.
-	heap       atomic.Pointer[timerHeap]
+	heap       atomicptr.Of[timerHeap]
 	timerIndex int
 	// forced is true if ForceComplete was called for the current or the imminent call of Watch.
 	forced atomic.Bool

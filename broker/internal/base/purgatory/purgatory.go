@@ -4,9 +4,9 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"moldau.dev/moldau/broker/internal/base/percpu"
+	"moldau.dev/moldau/internal/base/atomicptr"
 )
 
 // Purgatory holds delayed operations of one kind. It is safe for concurrent use. Create it with New.
@@ -80,7 +80,7 @@ type List struct {
 	mu sync.Mutex // mu guards the links of the nodes. No other lock is acquired while it is held.
 	// first is written with mu held. Check reads it without the lock, to skip an empty list, and may therefore miss a
 	// node that is being added. This is safe, because Watch calls TryComplete again after adding a node.
-	first atomic.Pointer[node]
+	first atomicptr.Of[node]
 }
 
 // node is an element of a List. It refers to one operation that watches the key.
@@ -93,7 +93,7 @@ type node struct {
 // Check tries to complete every operation in the list, and returns the number of operations completed. The
 // callbacks run on the caller's goroutine. Check costs only an atomic load if the list is empty.
 func (l *List) Check() int {
-	if l.first.Load() == nil {
+	if atomicptr.Load(&l.first) == nil {
 		return 0
 	}
 	// Collect the operations in a stack array. Most lists have few, so this usually avoids an allocation.
@@ -110,11 +110,11 @@ func (l *List) Check() int {
 
 func (l *List) add(n *node) {
 	l.mu.Lock()
-	n.next = l.first.Load()
+	n.next = atomicptr.Load(&l.first)
 	if n.next != nil {
 		n.next.prev = n
 	}
-	l.first.Store(n)
+	atomicptr.Store(&l.first, n)
 	l.mu.Unlock()
 }
 
@@ -123,7 +123,7 @@ func (l *List) remove(n *node) {
 	if n.prev != nil {
 		n.prev.next = n.next
 	} else {
-		l.first.Store(n.next)
+		atomicptr.Store(&l.first, n.next)
 	}
 	if n.next != nil {
 		n.next.prev = n.prev
@@ -136,7 +136,7 @@ func (l *List) remove(n *node) {
 // expensive.
 func (l *List) pin(ops []*Operation) []*Operation {
 	l.mu.Lock()
-	for n := l.first.Load(); n != nil; n = n.next {
+	for n := atomicptr.Load(&l.first); n != nil; n = n.next {
 		if len(ops) > 0 && ops[len(ops)-1] == n.op {
 			continue
 		}

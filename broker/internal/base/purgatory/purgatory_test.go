@@ -13,6 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"moldau.dev/moldau/broker/internal/base/percpu"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/proptest"
@@ -76,7 +77,7 @@ func expectEmpty[K comparable](t testing.TB, p *testPurgatory[K]) {
 		t.Errorf("got size %d, want 0", n)
 	}
 	for key, list := range p.lists.Range {
-		if list.(*List).first.Load() != nil {
+		if atomicptr.Load(&list.(*List).first) != nil {
 			t.Errorf("the list of key %v is not empty", key)
 		}
 	}

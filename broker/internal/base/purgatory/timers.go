@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker/internal/base/percpu"
+	"moldau.dev/moldau/internal/base/atomicptr"
 )
 
 // minSleep limits how often the timer goroutine wakes up. Deadlines that are closer together expire in one batch, so an
@@ -108,7 +109,7 @@ func (t *timers) wakeBy(deadline time.Duration) {
 func (t *timers) add(op *Operation) bool {
 	h, deadline := percpu.Local(&t.heaps), op.Deadline.Sub(t.base)
 	h.mu.Lock()
-	op.heap.Store(h)
+	atomicptr.Store(&op.heap, h)
 	if t.closed.Load() || op.forced.Load() {
 		h.mu.Unlock()
 		return false
@@ -124,12 +125,12 @@ func (t *timers) add(op *Operation) bool {
 // added: expireSoon sets op.forced before it reads op.heap, and add sets op.heap before it reads op.forced.
 func (t *timers) expireSoon(op *Operation) {
 	op.forced.Store(true)
-	h := op.heap.Load()
+	h := atomicptr.Load(&op.heap)
 	if h == nil {
 		return
 	}
 	h.mu.Lock()
-	if op.heap.Load() == h && op.timerIndex > 0 {
+	if atomicptr.Load(&op.heap) == h && op.timerIndex > 0 {
 		h.heap[op.timerIndex-1].deadline = 0
 		h.up(op.timerIndex - 1)
 	}
@@ -139,7 +140,7 @@ func (t *timers) expireSoon(op *Operation) {
 
 // removeTimer removes the operation from its heap, if it has one, and discards a ForceComplete request.
 func (op *Operation) removeTimer() {
-	if h := op.heap.Swap(nil); h != nil {
+	if h := atomicptr.Swap(&op.heap, nil); h != nil {
 		h.mu.Lock()
 		if op.timerIndex > 0 {
 			h.removeLocked(op.timerIndex - 1)

@@ -29,6 +29,7 @@ import (
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -74,11 +75,11 @@ type Cache struct {
 	readerMemory [64]*semaphore.Weighted
 	// size and limit are the current and the maximum size of all runs in bytes. runs counts the runs ever created.
 	size, limit, runs atomic.Int64
-	lastFailure       atomic.Pointer[failure]
+	lastFailure       atomicptr.Of[failure]
 	// diskFailedAt is the time of the last failed write to the disk, or nil.
-	diskFailedAt atomic.Pointer[time.Time]
+	diskFailedAt atomicptr.Of[time.Time]
 	// led holds the partitions with references that this broker leads.
-	led atomic.Pointer[[]*partition]
+	led atomicptr.Of[[]*partition]
 
 	// ctx ends when Run does. tasks counts the goroutines that Run must wait for.
 	ctx    context.Context
@@ -129,7 +130,7 @@ func New(o Options) (*Cache, error) {
 		c.readerMemory[i] = semaphore.NewWeighted(maxReaderBytes)
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
-	c.led.Store(new([]*partition))
+	atomicptr.Store(&c.led, new([]*partition))
 	c.updateLimit()
 	return c, nil
 }
@@ -159,7 +160,7 @@ func (c *Cache) Run(ctx context.Context) {
 
 // Stats returns the current and the maximum size of the cache in bytes, and a failure of the last minute or nil.
 func (c *Cache) Stats() (size, limit int64, err error) {
-	if f := c.lastFailure.Load(); f != nil && time.Since(f.at) < time.Minute {
+	if f := atomicptr.Load(&c.lastFailure); f != nil && time.Since(f.at) < time.Minute {
 		err = f.err
 	}
 	return c.size.Load(), c.limit.Load(), err
@@ -312,12 +313,12 @@ func (c *Cache) avoidDisk(err error) {
 	if !c.avoidsDisk() {
 		c.opts.Logger.Warn("Caching diskless records in memory, because the disk cannot be written", "error", err)
 	}
-	c.diskFailedAt.Store(new(time.Now()))
+	atomicptr.Store(&c.diskFailedAt, new(time.Now()))
 	c.updateLimit()
 }
 
 func (c *Cache) avoidsDisk() bool {
-	at := c.diskFailedAt.Load()
+	at := atomicptr.Load(&c.diskFailedAt)
 	return at != nil && time.Since(*at) < time.Minute
 }
 

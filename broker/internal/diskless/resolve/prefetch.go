@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
@@ -40,7 +41,7 @@ func (c *Cache) scan() {
 			}
 		}
 	}
-	c.led.Store(&led)
+	atomicptr.Store(&c.led, &led)
 	c.opts.Objects.Trim()
 	all := c.all()
 	for _, p := range all {
@@ -75,7 +76,7 @@ func (c *Cache) rollLargest(led []*partition) {
 // runPrefetch fills the cache either for the partitions whose next records are recent, or for those with a backlog.
 func (c *Cache) runPrefetch(recent bool) {
 	for delay := prefetchInterval; pause.For(c.ctx, delay) == nil; {
-		switch led := *c.led.Load(); {
+		switch led := *atomicptr.Load(&c.led); {
 		case c.size.Load() < c.limit.Load()/8*7 && c.prefetch(led, recent):
 			delay = 0
 		case recent && len(led) > 0:

@@ -10,6 +10,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 )
@@ -138,7 +139,7 @@ func (p *partition) fill(ch chunk) bool {
 	if err != nil && !isRace {
 		f := &failure{offset: ch.from, at: time.Now(), err: err}
 		p.failures = append(p.failures, f)
-		p.c.lastFailure.Store(f)
+		atomicptr.Store(&p.c.lastFailure, f)
 		p.c.opts.Logger.Warn("Cannot read diskless records", "partition", p.replica.TopicPartition().String(),
 			"offset", int64(ch.from), "error", err)
 	}

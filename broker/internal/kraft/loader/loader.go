@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 )
@@ -15,7 +15,7 @@ import (
 // Loader holds the metadata of one node. Only the goroutine that follows the log may call Load and Commit. The other
 // methods are safe for concurrent use.
 type Loader struct {
-	image atomic.Pointer[metadata.Image]
+	image atomicptr.Of[metadata.Image]
 	wake  chan struct{} // Wakes Run. Its capacity is 1.
 
 	mu          sync.Mutex // Guards the fields below. It is not held while subscribers run.
@@ -38,12 +38,12 @@ type waiter struct {
 // New returns a Loader with empty metadata.
 func New() *Loader {
 	l := &Loader{wake: make(chan struct{}, 1), published: kafka.UnknownOffset}
-	l.image.Store(metadata.EmptyImage())
+	atomicptr.Store(&l.image, metadata.EmptyImage())
 	return l
 }
 
 // Image returns the committed metadata. It is never nil.
-func (l *Loader) Image() *metadata.Image { return l.image.Load() }
+func (l *Loader) Image() *metadata.Image { return atomicptr.Load(&l.image) }
 
 // Load replaces the metadata with the image of a snapshot.
 func (l *Loader) Load(image *metadata.Image) { l.publish(metadata.Diff(l.Image(), image), image) }
@@ -68,7 +68,7 @@ func (l *Loader) Commit(batches []record.Batch) error {
 func (l *Loader) publish(delta *metadata.Delta, image *metadata.Image) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.image.Store(image)
+	atomicptr.Store(&l.image, image)
 	if l.pending != nil {
 		delta = l.pending.Then(delta)
 	}

@@ -12,6 +12,7 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/metadatalog"
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/kraft/snapshot"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -177,7 +178,7 @@ func (x *Observer) handleApplyError(ctx context.Context, from kafka.NodeID, err 
 	switch {
 	case err == nil:
 		x.applyFailures = 0
-		x.gauges.stalled.Store(nil)
+		atomicptr.Store(&x.gauges.stalled, nil)
 	case errors.As(err, &fatal), x.log.Failure() != nil:
 		return errors.Join(err, x.log.Failure())
 	case ctx.Err() == nil:
@@ -189,7 +190,7 @@ func (x *Observer) handleApplyError(ctx context.Context, from kafka.NodeID, err 
 		}
 		x.applyFailures++
 		if !errors.Is(err, snapshot.ErrInterrupted) || time.Since(x.failingSince) >= downloadStallTimeout {
-			x.gauges.stalled.Store(new(err))
+			atomicptr.Store(&x.gauges.stalled, new(err))
 		}
 	}
 	return nil

@@ -16,6 +16,7 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/snapshot"
 	"moldau.dev/moldau/broker/internal/peer"
 	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 )
@@ -55,7 +56,7 @@ type Observer struct {
 type gauges struct {
 	leader, epoch atomic.Int32
 	kraftVersion  atomic.Int32
-	stalled       atomic.Pointer[error]
+	stalled       atomicptr.Of[error]
 }
 
 // Open loads the newest snapshot and opens the log. The metadata stays at the snapshot until a leader reports its high
@@ -240,7 +241,7 @@ func (x *Observer) LeaderError() error {
 
 // StallError returns the error that keeps this node from applying new metadata, or nil if there is none.
 func (x *Observer) StallError() error {
-	if err := x.gauges.stalled.Load(); err != nil {
+	if err := atomicptr.Load(&x.gauges.stalled); err != nil {
 		return *err
 	}
 	return nil

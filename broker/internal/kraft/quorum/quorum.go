@@ -22,6 +22,7 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/snapshot"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/storage/segment"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -106,12 +107,12 @@ type gauges struct {
 	// leader holds the leader's ID in the upper 32 bits and the epoch in the lower 32 bits, so that both are read
 	// atomically.
 	leader        atomic.Int64
-	voters        atomic.Pointer[voterSet]
+	voters        atomicptr.Of[voterSet]
 	highWatermark atomic.Int64
 	logEndOffset  atomic.Int64
 	active        atomic.Bool
 	emptyStart    atomic.Bool
-	stalled       atomic.Pointer[error]
+	stalled       atomicptr.Of[error]
 }
 
 // Open loads the newest snapshot, validates the log after it, and initializes raft. The metadata stays at the snapshot
@@ -373,16 +374,18 @@ func (q *Quorum) AwaitDynamic(ctx context.Context) error {
 }
 
 // AreVotersCommitted reports whether the voter set that Voters returns can no longer be truncated from the log.
-func (q *Quorum) AreVotersCommitted() bool { return q.gauges.voters.Load().offset < q.HighWatermark() }
+func (q *Quorum) AreVotersCommitted() bool {
+	return atomicptr.Load(&q.gauges.voters).offset < q.HighWatermark()
+}
 
 // Voters returns the voter set from the log or from controller.quorum.voters. The caller must not modify it.
-func (q *Quorum) Voters() []Voter { return q.gauges.voters.Load().voters }
+func (q *Quorum) Voters() []Voter { return atomicptr.Load(&q.gauges.voters).voters }
 
 func (q *Quorum) setConf(voters voterSet) {
 	q.conf = voters
 	q.raftIDsChanged = q.raftIDsChanged || q.ownRaftID() != q.id
 	q.updateCore(func(c *controller.Core) { c.SetQuorum(voters.kraftVersion, voters.nodes()) })
-	q.gauges.voters.Store(&voters)
+	atomicptr.Store(&q.gauges.voters, &voters)
 }
 
 // LeaderError returns an error that explains why no leader is known, or nil if there is a leader.
@@ -445,7 +448,7 @@ func (q *Quorum) CheckActive() error {
 
 // KRaftVersion returns the level of the kraft.version feature. It is 1 if the log stores the voter set, and 0 if
 // controller.quorum.voters defines it.
-func (q *Quorum) KRaftVersion() int16 { return q.gauges.voters.Load().kraftVersion }
+func (q *Quorum) KRaftVersion() int16 { return atomicptr.Load(&q.gauges.voters).kraftVersion }
 
 // HighWatermark returns the exclusive end offset of the committed records.
 func (q *Quorum) HighWatermark() kafka.Offset {

@@ -12,6 +12,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/kraft/controller"
 	"moldau.dev/moldau/broker/internal/kraft/metadatalog"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -37,7 +38,7 @@ func (q *Quorum) handleReady(ctx context.Context, rd raft.Ready) error {
 		return err
 	case q.blockedWrite != nil:
 		q.blockedWrite = nil
-		q.gauges.stalled.Store(nil)
+		atomicptr.Store(&q.gauges.stalled, nil)
 		q.logger.Info("The metadata log can be written again", "dir", q.dir)
 	}
 	q.send(rd.Messages)
@@ -70,14 +71,14 @@ type blockedWrite struct {
 // node, because a leader without a majority steps down within two election timeouts.
 func (q *Quorum) checkStalled() {
 	if u := q.blockedWrite; u != nil && q.o.Now().Sub(u.since) > 3*q.o.ElectionTimeout {
-		q.gauges.stalled.Store(&u.err)
+		atomicptr.Store(&q.gauges.stalled, &u.err)
 	}
 }
 
 // StallError returns the error that prevents this node from applying the metadata that the rest of the cluster commits.
 // It returns nil if the node is not stalled.
 func (q *Quorum) StallError() error {
-	if err := q.gauges.stalled.Load(); err != nil {
+	if err := atomicptr.Load(&q.gauges.stalled); err != nil {
 		return *err
 	}
 	return nil

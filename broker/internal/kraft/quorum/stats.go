@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3"
 
 	"moldau.dev/moldau/broker/internal/kraft/balancer"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -40,7 +41,7 @@ type Latency struct {
 func (q *Quorum) Stats() Stats {
 	s := &q.stats
 	return Stats{
-		State:           *s.state.Load(),
+		State:           *atomicptr.Load(&s.state),
 		Vote:            kafka.NodeID(s.vote.Load()),
 		AppendedRecords: s.appended.Load(),
 		FetchedRecords:  s.fetched.Load(),
@@ -53,7 +54,7 @@ func (q *Quorum) Stats() Stats {
 
 // BalancerStats returns the metrics of the balancer. They are valid only while this node is the active controller.
 func (q *Quorum) BalancerStats() balancer.Stats {
-	if stats := q.stats.balancer.Load(); stats != nil {
+	if stats := atomicptr.Load(&q.stats.balancer); stats != nil {
 		return *stats
 	}
 	return balancer.Stats{}
@@ -62,7 +63,7 @@ func (q *Quorum) BalancerStats() balancer.Stats {
 // recordBalancer publishes the metrics of the balancer if they have changed.
 func (q *Quorum) recordBalancer() {
 	if stats := q.core().BalancerStats(); stats != q.BalancerStats() {
-		q.stats.balancer.Store(new(stats))
+		atomicptr.Store(&q.stats.balancer, new(stats))
 	}
 }
 
@@ -71,12 +72,12 @@ const maxPending = 1024
 
 // stats holds the counters behind Stats. Only the quorum loop updates them, and any goroutine may read them.
 type stats struct {
-	state                     atomic.Pointer[string]
+	state                     atomicptr.Of[string]
 	vote                      atomic.Int32
 	appended, fetched, errors atomic.Int64
 	lastApplied               atomic.Int64
 	commits, elections        latency
-	balancer                  atomic.Pointer[balancer.Stats]
+	balancer                  atomicptr.Of[balancer.Stats]
 
 	// Only the quorum loop uses the fields below.
 	pending   []pendingCommit
@@ -146,7 +147,7 @@ func (q *Quorum) recordRole(role raft.SoftState) {
 	case role.Lead == raft.None:
 		state = "unattached"
 	}
-	s.state.Store(&state)
+	atomicptr.Store(&s.state, &state)
 	now := q.o.Now()
 	switch state {
 	case "candidate", "prospective":

@@ -13,6 +13,7 @@ import (
 	"moldau.dev/moldau/broker/internal/base/percpu"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/security/audit"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka/acl"
 )
 
@@ -23,10 +24,10 @@ type Authorizer struct {
 	trail  *audit.Trail
 	logger *slog.Logger
 
-	index atomic.Pointer[acl.Index]
+	index atomicptr.Of[acl.Index]
 	// image is the latest cluster metadata. It is stored after the ACL index has been updated, so the ACLs in this
 	// image are always already enforced.
-	image           atomic.Pointer[metadata.Image]
+	image           atomicptr.Of[metadata.Image]
 	loaded          atomic.Bool
 	allowed, denied percpu.Counter
 }
@@ -34,21 +35,21 @@ type Authorizer struct {
 // New returns an Authorizer that has not loaded any ACLs yet. trail may be nil.
 func New(policy acl.Policy, trail *audit.Trail, logger *slog.Logger) *Authorizer {
 	a := &Authorizer{policy: policy, trail: trail, logger: logger}
-	a.index.Store(acl.NewIndex(nil))
-	a.image.Store(metadata.EmptyImage())
+	atomicptr.Store(&a.index, acl.NewIndex(nil))
+	atomicptr.Store(&a.image, metadata.EmptyImage())
 	return a
 }
 
 // Follow applies a metadata change. All ACL changes in one delta take effect atomically.
 func (a *Authorizer) Follow(delta *metadata.Delta, image *metadata.Image) {
 	if delta.ACLsChanged() {
-		a.index.Store(acl.NewIndex(image.Bindings(acl.MatchAll())))
+		atomicptr.Store(&a.index, acl.NewIndex(image.Bindings(acl.MatchAll())))
 	}
-	a.image.Store(image)
+	atomicptr.Store(&a.image, image)
 }
 
 // Image returns a metadata image whose ACLs are already enforced.
-func (a *Authorizer) Image() *metadata.Image { return a.image.Load() }
+func (a *Authorizer) Image() *metadata.Image { return atomicptr.Load(&a.image) }
 
 // CompleteLoad records that Follow has received all metadata that was committed when the node started.
 func (a *Authorizer) CompleteLoad() { a.loaded.Store(true) }
@@ -70,7 +71,7 @@ func (a *Authorizer) Decide(action acl.Action) acl.Decision {
 	case !a.loaded.Load():
 		return a.policy.Decide(nil, action)
 	default:
-		return a.policy.Decide(a.index.Load(), action)
+		return a.policy.Decide(atomicptr.Load(&a.index), action)
 	}
 }
 
@@ -165,5 +166,5 @@ func denialHint(origin audit.Origin, action acl.Action, d acl.Decision) string {
 
 // Stats returns the number of ACLs and the numbers of allowed and denied operations.
 func (a *Authorizer) Stats() (acls int, allowed, denied int64) {
-	return a.index.Load().Len(), a.allowed.Load(), a.denied.Load()
+	return atomicptr.Load(&a.index).Len(), a.allowed.Load(), a.denied.Load()
 }

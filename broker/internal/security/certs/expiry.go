@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/security/ssl"
 )
@@ -30,7 +31,7 @@ type Certificate struct {
 // Certificates returns the certificates in the stores of all listeners. See CertificatesOf.
 func (k *Keyring) Certificates() (all []Certificate) {
 	for _, l := range k.all() {
-		all = append(all, CertificatesOf(l.name, l.loaded.Load().context)...)
+		all = append(all, CertificatesOf(l.name, atomicptr.Load(&l.loaded).context)...)
 	}
 	return all
 }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker/internal/base/loglimit"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/security/ssl"
@@ -31,7 +32,7 @@ type Keyring struct {
 
 	logger *slog.Logger
 	// listeners holds an immutable slice. Only a holder of mu may replace it.
-	listeners atomic.Pointer[[]*listener]
+	listeners atomicptr.Of[[]*listener]
 	// reloaded wakes Run after a trust store has changed or a listener was added. Its capacity is 1.
 	reloaded chan struct{}
 	// mu is held while stores are loaded. It also guards the configs and lastError fields of each listener.
@@ -47,7 +48,7 @@ type listener struct {
 	// on a listener with this name.
 	served, dialed bool
 	static         map[string]string // static holds the listener's ssl.* configs when it was opened.
-	loaded         atomic.Pointer[loadedStores]
+	loaded         atomicptr.Of[loadedStores]
 	// trustChanged is true if the listener's trust store has changed and the TrustChanged callback has not been called
 	// yet.
 	trustChanged atomic.Bool
@@ -84,7 +85,7 @@ func Open(b *config.Broker, logger *slog.Logger) (*Keyring, error) {
 		all = append(all, l)
 		k.warnAboutConfig(l, b)
 	}
-	k.listeners.Store(&all)
+	atomicptr.Store(&k.listeners, &all)
 	return k, nil
 }
 
@@ -96,11 +97,11 @@ func (l *listener) open(b *config.Broker) error {
 		return fmt.Errorf("listener %s: %w", l.name, err)
 	}
 	l.configs = l.static
-	l.loaded.Store(first)
+	atomicptr.Store(&l.loaded, first)
 	return nil
 }
 
-func (k *Keyring) all() []*listener { return *k.listeners.Load() }
+func (k *Keyring) all() []*listener { return *atomicptr.Load(&k.listeners) }
 
 // CheckListener returns the error that AddListener would return.
 func (*Keyring) CheckListener(b *config.Broker, added config.Listener) error {
@@ -124,7 +125,7 @@ func (k *Keyring) AddListener(b *config.Broker, added config.Listener) error {
 	}
 	k.warnAboutConfig(l, b)
 	k.followLocked(l) // The configuration may have changed since the caller has read b.
-	k.listeners.Store(new(slices.Concat(k.all(), []*listener{l})))
+	atomicptr.Store(&k.listeners, new(slices.Concat(k.all(), []*listener{l})))
 	k.wake()
 	return nil
 }
@@ -133,7 +134,8 @@ func (k *Keyring) AddListener(b *config.Broker, added config.Listener) error {
 func (k *Keyring) RemoveListener(name string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.listeners.Store(new(slices.DeleteFunc(slices.Clone(k.all()), func(l *listener) bool { return l.name == name })))
+	others := slices.DeleteFunc(slices.Clone(k.all()), func(l *listener) bool { return l.name == name })
+	atomicptr.Store(&k.listeners, &others)
 }
 
 func (k *Keyring) wake() {
@@ -146,7 +148,7 @@ func (k *Keyring) wake() {
 // warnAboutConfig logs configuration problems that would otherwise show up only later, in the logs of clients or other
 // nodes.
 func (k *Keyring) warnAboutConfig(l *listener, b *config.Broker) {
-	now := l.loaded.Load()
+	now := atomicptr.Load(&l.loaded)
 	if err := l.checkMutualTrust(now); err != nil {
 		k.logger.Warn("Nodes with this configuration do not trust each other", "listener", l.name, "error", err,
 			"hint", "set ssl.truststore.location to the CA certificate; "+
@@ -170,7 +172,7 @@ const identification = "ssl.endpoint.identification.algorithm"
 // not use TLS.
 func (k *Keyring) Context(name string) func() *ssl.Context {
 	if l := k.find(name); l != nil {
-		return func() *ssl.Context { return l.loaded.Load().context }
+		return func() *ssl.Context { return atomicptr.Load(&l.loaded).context }
 	}
 	return nil
 }
@@ -212,7 +214,7 @@ func (k *Keyring) dialer(name string, plain Dial, as func(*ssl.Context) *ssl.Con
 		if err != nil {
 			return nil, err
 		}
-		now := l.loaded.Load()
+		now := atomicptr.Load(&l.loaded)
 		of := (*ssl.Context).ClientForHost
 		if now.keys[identification] == "" {
 			of = (*ssl.Context).ClientWithoutHostCheck
@@ -339,7 +341,7 @@ func (k *Keyring) Run(ctx context.Context) error {
 
 func (k *Keyring) refreshLocked(l *listener) {
 	load := l.loadReplacement
-	switch now := l.loaded.Load(); {
+	switch now := atomicptr.Load(&l.loaded); {
 	case !maps.Equal(now.keys, l.configs):
 		// Load the new key store and trust store without checking that they are compatible with the current ones. That
 		// check already ran when the dynamic config was altered.
@@ -350,7 +352,7 @@ func (k *Keyring) refreshLocked(l *listener) {
 	}
 	next, err := load(l.configs)
 	if err == nil {
-		if !l.loaded.Swap(next).context.HasSameTrustStore(next.context) {
+		if !atomicptr.Swap(&l.loaded, next).context.HasSameTrustStore(next.context) {
 			l.trustChanged.Store(true)
 			k.wake()
 		}
@@ -398,7 +400,7 @@ func (l *listener) loadReplacement(keys map[string]string) (*loadedStores, error
 	if err != nil {
 		return nil, err
 	}
-	now := l.loaded.Load()
+	now := atomicptr.Load(&l.loaded)
 	allowed := ssl.AllowedChanges{
 		Name:             strings.EqualFold(keys["ssl.allow.dn.changes"], "true"),
 		AlternativeNames: strings.EqualFold(keys["ssl.allow.san.changes"], "true"),

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -32,11 +33,11 @@ type DamagedRange struct {
 var ErrDamaged = errors.New("the records are damaged")
 
 // Damage returns the known damage of the segment, or nil.
-func (s *Segment) Damage() *Damage { return s.damage.Load() }
+func (s *Segment) Damage() *Damage { return atomicptr.Load(&s.damage) }
 
 // SetDamage replaces the known damage of the segment. d may be nil. From then on, reads stop before each damaged range
 // and can resume after it. The caller must hold the log's lock.
-func (s *Segment) SetDamage(d *Damage) { s.damage.Store(d) }
+func (s *Segment) SetDamage(d *Damage) { atomicptr.Store(&s.damage, d) }
 
 func (s *Segment) damagedRanges() []DamagedRange {
 	if d := s.Damage(); d != nil {

@@ -5,8 +5,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync/atomic"
 
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -60,7 +60,7 @@ func ParseFileName(name string) (base kafka.Offset, suffix string, ok bool) {
 type Dir struct {
 	disk    *vfs.Disk
 	handles *Handles
-	path    atomic.Pointer[string]
+	path    atomicptr.Of[string]
 	// prefix precedes the file names of a temporary segment.
 	prefix string
 }
@@ -74,10 +74,10 @@ func NewDir(fsys vfs.FS, path string, handles *Handles) *Dir {
 }
 
 // Path returns the current path of the directory.
-func (d *Dir) Path() string { return *d.path.Load() }
+func (d *Dir) Path() string { return *atomicptr.Load(&d.path) }
 
 // SetPath updates the path after the directory has been renamed.
-func (d *Dir) SetPath(path string) { d.path.Store(&path) }
+func (d *Dir) SetPath(path string) { atomicptr.Store(&d.path, &path) }
 
 // Join returns the path of a file in the directory.
 func (d *Dir) Join(name string) string { return filepath.Join(d.Path(), d.prefix+name) }

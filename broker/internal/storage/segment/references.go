@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -103,10 +104,10 @@ func (s *Segment) References() (References, error) {
 	if has, err := s.beginsWithReference(); !has {
 		return References{}, err
 	}
-	scan := s.references.Load()
+	scan := atomicptr.Load(&s.references)
 	if scan == nil {
 		scan = new(referenceScan)
-		s.references.Store(scan)
+		atomicptr.Store(&s.references, scan)
 	}
 	scan.mu.Lock()
 	defer scan.mu.Unlock()

@@ -8,6 +8,7 @@ import (
 	"runtime"
 	"sync/atomic"
 
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/base/invariant"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -95,9 +96,9 @@ type Segment struct {
 	placeholders atomic.Bool
 	// firstBatch and references cache the results of HasReferences and References.
 	firstBatch atomic.Int32
-	references atomic.Pointer[referenceScan]
+	references atomicptr.Of[referenceScan]
 	// damage is the result of the last verification if that has found defects.
-	damage atomic.Pointer[Damage]
+	damage atomicptr.Of[Damage]
 
 	log, offsetFile, timeFile, txnFile handle
 	// snapshot tracks whether the producer snapshot at the base offset is durable.

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
 )
@@ -29,7 +30,7 @@ func (s *Segment) Truncate(offset kafka.Offset) (next kafka.Offset, err error) {
 		}
 	}
 	s.tail.store(size, next)
-	s.references.Store(nil)
+	atomicptr.Store(&s.references, nil)
 	s.truncateDamage(size, next)
 	return next, nil
 }
