@@ -321,6 +321,25 @@ func TestShareGroupThatRunsOnlyInTheStandbyIsNoProblem(t *testing.T) {
 	check("without members")
 }
 
+func TestShareGroupThatRunsOnAnotherTopicInTheStandbyKeepsItsSettings(t *testing.T) {
+	source, standby := startPair(t)
+	source.CreateTopic("b", 1)
+	source.resetQueue(0)
+	standby.mirror(source)
+	standby.awaitEnd("b", 0)
+	must.Eventually(t, "the group has an offset in b", func() bool {
+		altered, err := standby.kadm.AlterShareGroupOffsets(t.Context(), "q", kadm.Offsets{"b": {0: {Topic: "b"}}})
+		return err == nil && altered.Error() == nil
+	})
+	standby.syncFully() // A round that has begun before the reset ends first.
+	standby.setForGroup("q", maxAgeKey, "7200000")
+	standby.syncFully()
+	if got := standby.settingOfGroup("q", maxAgeKey); got != "7200000" {
+		t.Fatalf("the source has replaced the group's maximum age with %q", got)
+	}
+	standby.awaitProblem("keeps its settings")
+}
+
 // finishQueue consumes with the share group "q" until its start offset in a-0 is end.
 func (s *site) finishQueue(end int64) *kgo.Client {
 	s.t.Helper()

@@ -205,6 +205,21 @@ func (g *localShareGroup) edit(o SavedOffset) offsetEdit {
 	return e
 }
 
+// hasUsedOtherTopic reports whether the group has used a topic that is not a key of imported, while that topic has been
+// following a source.
+func (g *localShareGroup) hasUsedOtherTopic(imported map[kafka.UUID]bool) bool {
+	for id, origin := range g.origins {
+		topic := g.image.TopicByID(id)
+		if _, isImported := imported[id]; isImported || topic == nil {
+			continue
+		}
+		if state := g.image.MirroredTopic(topic.Name); state.State.IsReadOnly() && origin.UsedAtMs >= state.SinceMs {
+			return true
+		}
+	}
+	return false
+}
+
 // importShareOffsets sets the start offsets of a share group where they differ, and marks their topics as copies. If
 // the source has only a copy of the group's own offsets, the topic stays the group's own.
 func (s *Service) importShareOffsets(ctx context.Context, saved Saved) error {
@@ -238,6 +253,9 @@ func (s *Service) importShareOffsets(ctx context.Context, saved Saved) error {
 		if !own && !local.origins[id].IsCopy {
 			newCopies[id] = true
 		}
+	}
+	if local.hasUsedOtherTopic(isOwn) {
+		kept = ErrRunsOnlyLocally
 	}
 	return cmp.Or(s.storeShareCopies(ctx, saved.Group, changed, newCopies), conflict, kept)
 }
