@@ -237,6 +237,15 @@ func (s *site) resetQueue(at int64) {
 	})
 }
 
+// startQueueIn sets the start offset of the share group "q" in the first partition of a topic to 0.
+func (s *site) startQueueIn(topic string) {
+	s.t.Helper()
+	must.Eventually(s.t, "the group has an offset in "+topic, func() bool {
+		altered, err := s.kadm.AlterShareGroupOffsets(s.t.Context(), "q", kadm.Offsets{topic: {0: {Topic: topic}}})
+		return err == nil && altered.Error() == nil
+	})
+}
+
 // syncFully runs a round that also copies the settings.
 func (s *site) syncFully() {
 	s.t.Helper()
@@ -327,10 +336,7 @@ func TestShareGroupThatRunsOnAnotherTopicInTheStandbyKeepsItsSettings(t *testing
 	source.resetQueue(0)
 	standby.mirror(source)
 	standby.awaitEnd("b", 0)
-	must.Eventually(t, "the group has an offset in b", func() bool {
-		altered, err := standby.kadm.AlterShareGroupOffsets(t.Context(), "q", kadm.Offsets{"b": {0: {Topic: "b"}}})
-		return err == nil && altered.Error() == nil
-	})
+	standby.startQueueIn("b")
 	standby.syncFully() // A round that has begun before the reset ends first.
 	standby.setForGroup("q", maxAgeKey, "7200000")
 	standby.syncFully()
@@ -363,10 +369,7 @@ func startWithFailedOverQueue(t *testing.T) (old, active *site) {
 	old.Produce("a", "0", "1", "2", "3")
 	old.setForGroup("q", maxAgeKey, "3600000")
 	old.resetQueue(3)
-	must.Eventually(t, "the group has an offset in b", func() bool {
-		altered, err := old.kadm.AlterShareGroupOffsets(t.Context(), "q", kadm.Offsets{"b": {0: {Topic: "b"}}})
-		return err == nil && altered.Error() == nil
-	})
+	old.startQueueIn("b")
 	active.mirror(old)
 	must.Eventually(t, "the start offset is copied", func() bool { return active.queueStart() == 3 })
 	active.syncFully()

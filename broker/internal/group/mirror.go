@@ -43,7 +43,7 @@ func (s *Service) ImportMirrored(ctx context.Context, saved Saved) error {
 	if len(saved.Group) > math.MaxInt16 || slices.ContainsFunc(saved.Offsets, isTooLong) {
 		return kerr.OffsetMetadataTooLarge // The record could not be read again.
 	}
-	if saved.IsShare && len(saved.Offsets) > 0 {
+	if saved.IsShare {
 		return s.importShareOffsets(ctx, saved)
 	}
 	var conflict, skipped error
@@ -223,6 +223,9 @@ func (g *localShareGroup) hasUsedOtherTopic(imported map[kafka.UUID]bool) bool {
 // importShareOffsets sets the start offsets of a share group where they differ, and marks their topics as copies. If
 // the source has only a copy of the group's own offsets, the topic stays the group's own.
 func (s *Service) importShareOffsets(ctx context.Context, saved Saved) error {
+	if len(saved.Offsets) == 0 {
+		return nil
+	}
 	local, err := s.readLocalShareGroup(ctx, saved)
 	if err != nil {
 		return err

@@ -155,7 +155,7 @@ func (l *Log) expiredLocked(nowMs int64) (expiredSegments, error) {
 
 // expiredBelowLocked returns the leading segments that have expired and have no records at or above limit.
 func (l *Log) expiredBelowLocked(limit kafka.Offset, nowMs int64) (expiredSegments, error) {
-	list, c, start := l.segmentList(), atomicptr.Load(&l.settings).config, l.LogStartOffset()
+	list, c, start := l.segmentList(), l.Config(), l.LogStartOffset()
 	excess, deletes := int64(-1), c.Cleanup.Delete && !c.IsMirrored && !l.future.Load() && !l.IsTiered()
 	if deletes && c.RetentionBytes >= 0 {
 		excess = l.Size() - c.RetentionBytes

@@ -128,9 +128,9 @@ func (s *session) mirrorFacts(m *mirrortag.Mirror) *cmdline.Facts {
 	return facts
 }
 
-func hasHaltedPartition(t mirrortag.Topic) bool {
-	return slices.ContainsFunc(t.Partitions, func(p mirrortag.Partition) bool { return p.Halt != "" })
-}
+func hasHaltedPartition(t mirrortag.Topic) bool { return slices.ContainsFunc(t.Partitions, isHalted) }
+
+func isHalted(p mirrortag.Partition) bool { return p.Halt != "" }
 
 // mirrorOptions lists the settings that differ from their defaults, by the names of their flags.
 func mirrorOptions(spec *mirrortag.Spec) string {
@@ -189,7 +189,7 @@ func mirrorTopicState(t mirrortag.Topic) string {
 }
 
 func firstHalted(t mirrortag.Topic) *mirrortag.Partition {
-	if i := slices.IndexFunc(t.Partitions, func(p mirrortag.Partition) bool { return p.Halt != "" }); i >= 0 {
+	if i := slices.IndexFunc(t.Partitions, isHalted); i >= 0 {
 		return &t.Partitions[i]
 	}
 	return nil

@@ -1,7 +1,6 @@
 package share
 
 import (
-	"maps"
 	"slices"
 	"time"
 
@@ -55,9 +54,9 @@ func (g *Group) MarkCopies(topics map[kafka.UUID]bool) {
 // ResetOffsets is AlterOffsets on behalf of a client. The new offsets count as the group's own.
 func (g *Group) ResetOffsets(now time.Time, offsets map[common.Partition]int64) (*Job, error) {
 	job, err := g.AlterOffsets(now, offsets)
-	if err == nil {
+	if job != nil {
 		var names []string
-		for _, t := range g.withTopicNames(common.NewAssignment(slices.Collect(maps.Keys(offsets)))) {
+		for _, t := range g.withTopicNames(job.Partitions) {
 			names = append(names, t.Name)
 		}
 		g.markUsed(now, names)

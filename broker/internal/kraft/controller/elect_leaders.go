@@ -121,7 +121,7 @@ func (p *partitionChange) giveUpLostLog() {
 		}
 	}
 	if best != nil {
-		p.directories[chosen], p.lastResort = kafka.UnassignedDirectory, []kafka.NodeID{chosen}
+		p.directories[chosen], p.lastResort = kafka.UnassignedDirectory, chosen
 		p.isr, p.elr, p.uncleanShutdown = nil, nil, p.replicas // The election must count as unclean.
 	}
 }

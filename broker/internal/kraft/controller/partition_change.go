@@ -41,6 +41,8 @@ type partitionChange struct {
 	uncleanShutdown []kafka.NodeID
 	// successor is the replica that the leader has asked to elect in its place, or kafka.NoNode.
 	successor kafka.NodeID
+	// lastResort is the replica that giveUpLostLog has chosen as the leader, or kafka.NoNode.
+	lastResort kafka.NodeID
 
 	// The fields below hold the state that the partition will have after the change. newPartitionChange initializes
 	// them to the partition's current state.
@@ -48,8 +50,6 @@ type partitionChange struct {
 	elr, lastKnownELR, formerISR    []kafka.NodeID
 	recovery                        metadata.LeaderRecoveryState
 	directories                     map[kafka.NodeID]kafka.UUID
-	// lastResort is empty, or holds the replica that giveUpLostLog has chosen as the leader.
-	lastResort []kafka.NodeID
 }
 
 // newPartitionChange returns a partitionChange whose target state is initialized to the partition's current state. Its
@@ -67,6 +67,7 @@ func (c *Core) newPartitionChange(topic *metadata.Topic, id int32, partition *me
 		isLive:       c.isActive,
 		elrEnabled:   c.tracksELR(partition),
 		successor:    kafka.NoNode,
+		lastResort:   kafka.NoNode,
 		isr:          partition.ISR,
 		replicas:     partition.Replicas,
 		removing:     partition.RemovingReplicas,
@@ -219,8 +220,8 @@ func (p *partitionChange) electLeader() (leader kafka.NodeID, unclean bool) {
 	}
 	recovery, leader := p.newRecovery(), kafka.NoNode
 	switch {
-	case len(p.lastResort) > 0:
-		return p.lastResort[0], true
+	case p.lastResort != kafka.NoNode:
+		return p.lastResort, true
 	case p.election == electUnclean:
 		leader = recovery.uncleanLeader()
 	case p.elrEnabled && len(p.isr) == 0:
