@@ -895,11 +895,11 @@ func TestBackupCallsNeedPermissions(t *testing.T) {
 	must.OK(t, err)
 	createBackup(t, root)
 	requests := map[string]*kmsg.DescribeClusterRequest{
-		"describe": storetag.DescribeBackups.NewRequest(struct{}{}),
-		"start":    storetag.StartBackup.NewRequest(struct{}{}),
-		"step":     backup.Step.NewRequest(backup.StepArgs{}),
-		"load":     backup.Load.NewRequest(backup.LoadArgs{}),
-		"short":    backup.FindShort.NewRequest(backup.LoadArgs{}),
+		"describe": storetag.NewRequest(storetag.DescribeBackups, struct{}{}),
+		"start":    storetag.NewRequest(storetag.StartBackup, struct{}{}),
+		"step":     storetag.NewRequest(backup.Step, backup.StepArgs{}),
+		"load":     storetag.NewRequest(backup.Load, backup.LoadArgs{}),
+		"short":    storetag.NewRequest(backup.FindShort, backup.LoadArgs{}),
 	}
 	allowed := func() (names []string) {
 		for name, req := range requests {

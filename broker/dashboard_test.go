@@ -77,10 +77,11 @@ func TestDashboardAndAlertsUseMetricsThatExist(t *testing.T) {
 // addMirrorSeries adds the series that a node exports only while it mirrors a source.
 func addMirrorSeries(t *testing.T, known map[string]map[string]bool, source string) {
 	standby := startNode(t)
-	put := mirrortag.Put.NewRequest(mirrortag.PutArgs{Create: true, Spec: mirrortag.Spec{
+	put := storetag.NewRequest(mirrortag.Put, mirrortag.PutArgs{Create: true, Spec: mirrortag.Spec{
 		Name: "east", Source: map[string]string{"bootstrap.servers": source}, SyncIntervalMs: 20,
 	}})
-	must.Get(mirrortag.Put.ResultOf(sendRequest[*kmsg.DescribeClusterResponse](standby.rawWithTopicNames(), put)))(t)
+	response := sendRequest[*kmsg.DescribeClusterResponse](standby.rawWithTopicNames(), put)
+	must.Get(storetag.ResultOf(mirrortag.Put, response))(t)
 	must.Eventually(t, "the mirror has a lag and has copied the groups", func() bool {
 		for name, labels := range seriesOf(standby.scrape()) {
 			if strings.HasPrefix(name, "moldau_mirror_") {

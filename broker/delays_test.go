@@ -138,7 +138,7 @@ func (f *delayFixture) wantAfter(d time.Duration, want string) {
 }
 
 func callAs[A, R any](f *delayFixture, cl *kgo.Client, method storetag.Method[A, R], args A) (R, error) {
-	return method.ResultOf(must.Get(cl.Request(f.t.Context(), method.NewRequest(args)))(f.t))
+	return storetag.ResultOf(method, must.Get(cl.Request(f.t.Context(), storetag.NewRequest(method, args)))(f.t))
 }
 
 func (f *delayFixture) status() delaytag.PartitionStatus {

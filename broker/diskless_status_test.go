@@ -20,8 +20,9 @@ func TestMetricsAndTrafficCountTheRecordsOfDisklessTopics(t *testing.T) {
 	n.consume("clicks", 1000)
 
 	var clicks storetag.TopicTraffic
-	resp := sendRequest[*kmsg.DescribeClusterResponse](n.rawWithTopicNames(), storetag.Traffic.NewRequest(struct{}{}))
-	for _, traffic := range must.Get(storetag.Traffic.ResultOf(resp))(t) {
+	req := storetag.NewRequest(storetag.Traffic, struct{}{})
+	resp := sendRequest[*kmsg.DescribeClusterResponse](n.rawWithTopicNames(), req)
+	for _, traffic := range must.Get(storetag.ResultOf(storetag.Traffic, resp))(t) {
 		if traffic.Topic == "clicks" {
 			clicks = traffic
 		}

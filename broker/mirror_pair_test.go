@@ -102,7 +102,8 @@ func (s *site) failover(topics ...string) *admin.MirrorReport {
 }
 
 func call[Args any](s *site, method storetag.Method[Args, struct{}], args Args) {
-	_, err := method.ResultOf(must.Get(s.Client().Request(s.t.Context(), method.NewRequest(args)))(s.t))
+	response := must.Get(s.Client().Request(s.t.Context(), storetag.NewRequest(method, args)))(s.t)
+	_, err := storetag.ResultOf(method, response)
 	// After a controller election, the broker sends a change again, and the controller rejects the repetition.
 	if !errors.Is(err, kerr.FencedLeaderEpoch) {
 		must.OK(s.t, err)

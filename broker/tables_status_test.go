@@ -69,11 +69,11 @@ func TestTableStatusNeedsPermissionsOnTheTopic(t *testing.T) {
 		}})
 	alice := n.client(loginAs("alice"))
 	call := func(topic string) storetag.BrokerTables {
-		resp, err := alice.Request(t.Context(), storetag.Tables.NewRequest(storetag.TablesArgs{Topic: topic}))
+		resp, err := alice.Request(t.Context(), storetag.NewRequest(storetag.Tables, storetag.TablesArgs{Topic: topic}))
 		if err != nil {
 			t.Fatal(err)
 		}
-		result, err := storetag.Tables.ResultOf(resp)
+		result, err := storetag.ResultOf(storetag.Tables, resp)
 		if err != nil {
 			t.Fatal(err)
 		}

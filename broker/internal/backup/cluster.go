@@ -31,13 +31,13 @@ func callAll[Args, Result any](
 		if id == s.opts.NodeID {
 			return local(ctx, args)
 		}
-		resp, err := s.brokers.Do(ctx, id, method.NewRequest(args))
+		resp, err := s.brokers.Do(ctx, id, storetag.NewRequest(method, args))
 		if err != nil {
 			// Close the connection, or later calls would wait behind a request that may never get a response.
 			s.brokers.Disconnect(func(node kafka.NodeID) bool { return node == id })
 			return result, err
 		}
-		result, err = method.ResultOf(resp)
+		result, err = storetag.ResultOf(method, resp)
 		if failure, ok := errors.AsType[*kafka.Error](err); ok && errors.Is(err, kerr.KafkaStorageError) {
 			// These calls return KAFKA_STORAGE_ERROR for any failure, which would suggest a broken disk.
 			err = errors.New(failure.Message)

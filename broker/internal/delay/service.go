@@ -291,9 +291,9 @@ func (s *Service) newClient(timeout time.Duration) *peer.Client {
 func call[Args, Result any](
 	ctx context.Context, client *peer.Client, to kafka.NodeID, method storetag.Method[Args, Result], args Args,
 ) (result Result, err error) {
-	resp, err := client.Do(ctx, to, method.NewRequest(args))
+	resp, err := client.Do(ctx, to, storetag.NewRequest(method, args))
 	if err != nil {
 		return result, err
 	}
-	return method.ResultOf(resp)
+	return storetag.ResultOf(method, resp)
 }

@@ -162,7 +162,7 @@ func (s *Service) restoreShareGroup(ctx context.Context, saved Saved) error {
 		}
 		return job, err
 	}
-	outcome, err := s.changeShareState(ctx, kmsg.AlterShareGroupOffsets, saved.Group, begin)
+	outcome, err := changeShareState(ctx, s, kmsg.AlterShareGroupOffsets, saved.Group, begin)
 	if err != nil {
 		return err
 	}

@@ -52,7 +52,7 @@ func (s *consumerScenario) play(lines string) {
 	var want, targets []Record
 	putTargets := func() {
 		for _, r := range targets {
-			if s.consumerGroup(r.(Modern).Group) != nil {
+			if consumerGroup(s.Shard, r.(Modern).Group) != nil {
 				s.Replay(0, coordinator.NoProducer, r)
 			}
 		}

@@ -284,14 +284,14 @@ func (sim *consumerSim) isMember(c *modelConsumer) bool {
 		missed := c.instance != nil && c.epoch < roster.Generation && g.State() != classic.PreparingRebalance
 		return !missed && slices.ContainsFunc(roster.Members, func(m classic.RosterMember) bool { return m.ID == c.id })
 	}
-	g := sim.Shard.consumerGroup("g")
+	g := consumerGroup(sim.Shard, "g")
 	return g != nil && g.Members[c.id] != nil
 }
 
 // checkLog compares the committed state with the state replayed from both the full and the compacted log.
 func (sim *consumerSim) checkLog() {
 	view := func(s *Shard) string {
-		g := s.consumerGroup("g")
+		g := consumerGroup(s, "g")
 		if g == nil {
 			return ""
 		}

@@ -272,7 +272,7 @@ func (s *Service) storeShareCopies(
 		return nil
 	}
 	var skipped error
-	err := s.changeMirroredShareState(ctx, id, func(g *share.Group, now now) (job *share.Job, err error) {
+	err := changeMirroredShareState(ctx, s, id, func(g *share.Group, now now) (job *share.Job, err error) {
 		isSkipped := func(topicID kafka.UUID) bool {
 			topic := g.Env.Image.TopicByID(topicID)
 			if topic == nil || g.Env.Image.MirroredTopic(topic.Name).State == mirrortag.Mirroring {
@@ -302,7 +302,7 @@ func (s *Service) alterMirroredShareOffsets(ctx context.Context, id string, offs
 	if len(offsets) == 0 {
 		return nil
 	}
-	return s.changeMirroredShareState(ctx, id, func(g *share.Group, now now) (*share.Job, error) {
+	return changeMirroredShareState(ctx, s, id, func(g *share.Group, now now) (*share.Job, error) {
 		maps.DeleteFunc(offsets, func(p common.Partition, _ int64) bool {
 			topic := g.Env.Image.TopicByID(p.TopicID)
 			return topic != nil && !g.Env.Image.MirroredTopic(topic.Name).State.IsReadOnly()
@@ -312,10 +312,10 @@ func (s *Service) alterMirroredShareOffsets(ctx context.Context, id string, offs
 }
 
 // changeMirroredShareState executes the job that begin returns. The error is ErrUsedLocally if the group has members.
-func (s *Service) changeMirroredShareState(
-	ctx context.Context, id string, begin func(*share.Group, now) (*share.Job, error),
+func changeMirroredShareState(
+	ctx context.Context, s *Service, id string, begin func(*share.Group, now) (*share.Job, error),
 ) error {
-	outcome, err := s.changeShareState(ctx, kmsg.AlterShareGroupOffsets, id, begin)
+	outcome, err := changeShareState(ctx, s, kmsg.AlterShareGroupOffsets, id, begin)
 	if errors.Is(err, kerr.NonEmptyGroup) {
 		return ErrUsedLocally
 	} else if err != nil {

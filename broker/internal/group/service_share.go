@@ -114,7 +114,7 @@ func (s *Service) SharePartitions(
 func (s *Service) AlterShareOffsets(
 	ctx context.Context, id string, offsets map[common.Partition]int64,
 ) (share.Outcome, error) {
-	return s.changeShareState(ctx, kmsg.AlterShareGroupOffsets, id, func(g *share.Group, now now) (*share.Job, error) {
+	return changeShareState(ctx, s, kmsg.AlterShareGroupOffsets, id, func(g *share.Group, now now) (*share.Job, error) {
 		return g.ResetOffsets(now, offsets)
 	})
 }
@@ -124,13 +124,12 @@ func (s *Service) AlterShareOffsets(
 func (s *Service) DeleteShareOffsets(
 	ctx context.Context, id string, chosen func(topicID kafka.UUID) bool,
 ) (share.Outcome, error) {
-	return s.changeShareState(ctx, kmsg.DeleteShareGroupOffsets, id, func(g *share.Group, now now) (*share.Job, error) {
-		return g.DeleteOffsets(now, chosen)
-	})
+	begin := func(g *share.Group, now now) (*share.Job, error) { return g.DeleteOffsets(now, chosen) }
+	return changeShareState(ctx, s, kmsg.DeleteShareGroupOffsets, id, begin)
 }
 
-func (s *Service) changeShareState(
-	ctx context.Context, api kmsg.Key, id string, begin func(*share.Group, now) (*share.Job, error),
+func changeShareState(
+	ctx context.Context, s *Service, api kmsg.Key, id string, begin func(*share.Group, now) (*share.Job, error),
 ) (outcome share.Outcome, err error) {
 	if id == "" {
 		return nil, kafka.Errorf(kerr.InvalidGroupID, "The group id is empty.")

@@ -63,7 +63,7 @@ func (s *Service) storeDescription(ctx context.Context, req *kmsg.StreamsGroupTo
 
 // StreamsGroupDescribe describes streams groups.
 func (s *Service) StreamsGroupDescribe(ctx context.Context, ids []string) []kmsg.StreamsGroupDescribeResponseGroup {
-	return s.describeStreams(ctx, ids, (*streams.Group).Describe)
+	return describeStreams(ctx, s, ids, (*streams.Group).Describe)
 }
 
 // StreamsGroupDescribeWithDescription is like StreamsGroupDescribe, but adds the topology descriptions. The caller may
@@ -71,11 +71,12 @@ func (s *Service) StreamsGroupDescribe(ctx context.Context, ids []string) []kmsg
 func (s *Service) StreamsGroupDescribeWithDescription(
 	ctx context.Context, ids []string,
 ) []kmsg.StreamsGroupDescribeResponseGroup {
-	return s.describeStreams(ctx, ids, (*streams.Group).DescribeWithDescription)
+	return describeStreams(ctx, s, ids, (*streams.Group).DescribeWithDescription)
 }
 
-func (s *Service) describeStreams(
-	ctx context.Context, ids []string, describeOne func(*streams.Group) kmsg.StreamsGroupDescribeResponseGroup,
+func describeStreams(
+	ctx context.Context, s *Service, ids []string,
+	describeOne func(*streams.Group) kmsg.StreamsGroupDescribeResponseGroup,
 ) []kmsg.StreamsGroupDescribeResponseGroup {
 	return describe(ctx, s, streams.Kind, ids, describeOne,
 		func(id string, err error) kmsg.StreamsGroupDescribeResponseGroup {

@@ -295,7 +295,7 @@ func (s *Shard) joinGroup(
 		}
 		return r, err
 	case modernGroup:
-		if consumers := s.consumerGroup(req.Group); consumers != nil && !g.isEmpty() {
+		if consumers := consumerGroup(s, req.Group); consumers != nil && !g.isEmpty() {
 			return decideAndReply(s, reply, func() (*kmsg.JoinGroupResponse, error) {
 				return consumers.ClassicJoin(now, c, req, s.newMemberID())
 			})
@@ -326,7 +326,7 @@ func (s *Shard) joinGroup(
 
 // syncGroup handles SyncGroup.
 func (s *Shard) syncGroup(now time.Time, req *kmsg.SyncGroupRequest, reply classic.SyncReply) (result, error) {
-	if g := s.consumerGroup(req.Group); g != nil {
+	if g := consumerGroup(s, req.Group); g != nil {
 		return decideAndReply(s, reply, func() (*kmsg.SyncGroupResponse, error) { return g.ClassicSync(now, req) })
 	}
 	g, ok := s.groups[req.Group].(classicGroup)
@@ -338,7 +338,7 @@ func (s *Shard) syncGroup(now time.Time, req *kmsg.SyncGroupRequest, reply class
 
 // heartbeat handles Heartbeat.
 func (s *Shard) heartbeat(now time.Time, req *kmsg.HeartbeatRequest) (result, error) {
-	if g := s.consumerGroup(req.Group); g != nil {
+	if g := consumerGroup(s, req.Group); g != nil {
 		return s.decide(func() error { return g.ClassicHeartbeat(now, req) })
 	}
 	g, ok := s.groups[req.Group].(classicGroup)
@@ -356,7 +356,7 @@ func (s *Shard) leaveGroup(
 	now time.Time, id string, leaving []kmsg.LeaveGroupRequestMember,
 ) ([]kmsg.LeaveGroupResponseMember, result, error) {
 	var responses []kmsg.LeaveGroupResponseMember
-	if g := s.consumerGroup(id); g != nil {
+	if g := consumerGroup(s, id); g != nil {
 		r, err := s.decide(func() error {
 			responses = g.ClassicLeave(now, leaving)
 			return nil

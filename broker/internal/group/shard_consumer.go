@@ -47,7 +47,7 @@ func (s *Shard) consumerHeartbeat(
 // storeResolvedRegex stores the topics that a regular expression matched.
 func (s *Shard) storeResolvedRegex(now time.Time, q *consumer.Query) (result, error) {
 	return s.decide(func() error {
-		if g := s.consumerGroup(q.Group); g != nil {
+		if g := consumerGroup(s, q.Group); g != nil {
 			g.StoreResolved(now, q)
 		}
 		return nil
@@ -64,7 +64,7 @@ func (s *Shard) downgrade(now time.Time, id string, roster classic.Roster) (prot
 }
 
 // consumerGroup returns the consumer group with the given ID, or nil.
-func (s *Shard) consumerGroup(id string) *consumer.Group {
+func consumerGroup(s *Shard, id string) *consumer.Group {
 	g, _ := s.groups[id].(modernGroup)
 	c, _ := g.Group.(*consumer.Group)
 	return c

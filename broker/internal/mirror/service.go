@@ -363,8 +363,8 @@ func callBrokers[Args, Result any](
 			r.broker = id
 			if id == s.opts.NodeID {
 				r.result, r.err = local(ctx, args)
-			} else if resp, err := c.Do(ctx, id, method.NewRequest(args)); err == nil {
-				r.result, r.err = method.ResultOf(resp)
+			} else if resp, err := c.Do(ctx, id, storetag.NewRequest(method, args)); err == nil {
+				r.result, r.err = storetag.ResultOf(method, resp)
 			} else {
 				c.Disconnect(func(node kafka.NodeID) bool { return node == id })
 				r.err = unavailable(err)

@@ -17,6 +17,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
+	"moldau.dev/moldau/internal/kafka/extension/storetag"
 )
 
 // topicSelector returns a function that reports whether a valid Spec selects a topic.
@@ -218,8 +219,9 @@ func (r *round) classifyTopics(ctx context.Context, image *metadata.Image) (adde
 // it back would leave it read-only on both sides. Only a Moldau that lets the user describe its mirrors can tell.
 func (r *round) copiesOfThisCluster(ctx context.Context) func(topic string) bool {
 	copies := map[string]bool{}
-	if resp, err := r.source.client.Request(ctx, mirrortag.Describe.NewRequest(mirrortag.DescribeArgs{})); err == nil {
-		mirrors, _ := mirrortag.Describe.ResultOf(resp)
+	req := storetag.NewRequest(mirrortag.Describe, mirrortag.DescribeArgs{})
+	if resp, err := r.source.client.Request(ctx, req); err == nil {
+		mirrors, _ := storetag.ResultOf(mirrortag.Describe, resp)
 		for _, m := range mirrors {
 			for _, t := range m.Topics {
 				copies[t.Name] = m.SourceClusterID == r.service.opts.ClusterID && t.State.IsReadOnly()

@@ -35,7 +35,7 @@ type isrChanges struct {
 // The caller must hold the replica's lock, so that changes are queued in the order in which they were proposed.
 func (c isrChanges) add(r *Replica, change *partition.ISRChange) {
 	if change != nil {
-		c.put(change, r)
+		putWork(c.workQueue, change, r)
 	}
 }
 
@@ -56,7 +56,7 @@ func (m *Manager) runISRUpdates(ctx context.Context) error {
 			continue
 		case <-m.isr.wake:
 		}
-		if m.sendAlterPartition(ctx, m.isr.take()) {
+		if m.sendAlterPartition(ctx, takeWork(m.isr.workQueue)) {
 			retries.Reset()
 			continue
 		}
@@ -101,7 +101,7 @@ func (m *Manager) sendAlterPartition(ctx context.Context, changes map[*Replica]*
 	if ctx.Err() == nil {
 		m.options.Logger.Warn("AlterPartition request failed, retrying", "partitions", len(changes), "error", err)
 	}
-	m.isr.putBack(changes)
+	putWorkBack(m.isr.workQueue, changes)
 	return false
 }
 

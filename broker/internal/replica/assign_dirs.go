@@ -115,12 +115,12 @@ func (a *dirAssignments) directory(r *Replica) kafka.UUID {
 }
 
 // add queues the replicas, so that their directories are reported to the controller.
-func (a *dirAssignments) add(replicas ...*Replica) { a.queue.put(struct{}{}, replicas...) }
+func (a *dirAssignments) add(replicas ...*Replica) { putWork(a.queue, struct{}{}, replicas...) }
 
 // take dequeues at most maxAssignments replicas whose log directory must be reported to the controller, and returns
 // those that this node still hosts.
 func (a *dirAssignments) take() (taken []*Replica) {
-	for r := range a.queue.takeAtMost(maxAssignments) {
+	for r := range takeSomeWork(a.queue, maxAssignments) {
 		if !r.isRetired() {
 			taken = append(taken, r)
 		}

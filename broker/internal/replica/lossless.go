@@ -18,7 +18,7 @@ type losslessMarks struct {
 // removed. That file states that a power failure cannot lose acknowledged records of the log.
 func (l losslessMarks) enqueueIfStale(r *Replica) {
 	if r.needsLosslessMark() != r.Log().IsLossless() {
-		l.put(struct{}{}, r)
+		putWork(l.workQueue, struct{}{}, r)
 	}
 }
 
@@ -49,7 +49,7 @@ func (m *Manager) runLosslessMarks(ctx context.Context) error {
 			return nil
 		case <-m.lossless.wake:
 		}
-		for r := range m.lossless.take() {
+		for r := range takeWork(m.lossless.workQueue) {
 			var err error
 			switch log, wanted := r.Log(), r.needsLosslessMark(); {
 			case wanted == log.IsLossless():

@@ -19,7 +19,7 @@ func (s wakeSignal) notify() {
 }
 
 // workQueue is a set of replicas that have work pending for a background goroutine, with one value per replica. The
-// goroutine receives from wake and then calls take. A workQueue is safe for concurrent use.
+// goroutine receives from wake and then calls takeWork. A workQueue is safe for concurrent use.
 type workQueue[V any] struct {
 	wake wakeSignal
 
@@ -31,9 +31,9 @@ func newWorkQueue[V any]() *workQueue[V] {
 	return &workQueue[V]{wake: newWakeSignal(), pending: map[*Replica]V{}}
 }
 
-// put adds the replicas to the queue, each with the given value. For a replica that is already queued, it replaces the
-// value.
-func (q *workQueue[V]) put(value V, replicas ...*Replica) {
+// putWork adds the replicas to the queue, each with the given value. For a replica that is already queued, it replaces
+// the value.
+func putWork[V any](q *workQueue[V], value V, replicas ...*Replica) {
 	q.mu.Lock()
 	for _, r := range replicas {
 		q.pending[r] = value
@@ -42,8 +42,8 @@ func (q *workQueue[V]) put(value V, replicas ...*Replica) {
 	q.wake.notify()
 }
 
-// putBack queues work again after a failure. Values that were queued in the meantime are newer and take precedence.
-func (q *workQueue[V]) putBack(work map[*Replica]V) {
+// putWorkBack queues work again after a failure. Values that were queued in the meantime are newer and take precedence.
+func putWorkBack[V any](q *workQueue[V], work map[*Replica]V) {
 	q.mu.Lock()
 	for r, value := range work {
 		if _, newer := q.pending[r]; !newer {
@@ -54,11 +54,11 @@ func (q *workQueue[V]) putBack(work map[*Replica]V) {
 	q.wake.notify()
 }
 
-// take removes and returns all pending work.
-func (q *workQueue[V]) take() map[*Replica]V { return q.takeAtMost(math.MaxInt) }
+// takeWork removes and returns all pending work.
+func takeWork[V any](q *workQueue[V]) map[*Replica]V { return takeSomeWork(q, math.MaxInt) }
 
-// takeAtMost removes and returns the work of at most limit replicas. If work remains, it signals wake again.
-func (q *workQueue[V]) takeAtMost(limit int) map[*Replica]V {
+// takeSomeWork removes and returns the work of at most limit replicas. If work remains, it signals wake again.
+func takeSomeWork[V any](q *workQueue[V], limit int) map[*Replica]V {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	taken := map[*Replica]V{}

@@ -8,10 +8,10 @@ import (
 	"slices"
 	"strconv"
 	"sync"
-	"sync/atomic"
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/network"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 )
@@ -21,7 +21,7 @@ import (
 type Settings struct {
 	static  *config.Static
 	logger  *slog.Logger
-	current atomic.Pointer[snapshot]
+	current atomicptr.Of[snapshot]
 }
 
 // snapshot is the effective configuration for one metadata image. Its values never change.
@@ -41,7 +41,7 @@ type snapshot struct {
 // New returns the settings of a node that has no metadata yet.
 func New(static *config.Static, logger *slog.Logger) *Settings {
 	s := &Settings{static: static, logger: logger}
-	s.current.Store(&snapshot{
+	atomicptr.Store(&s.current, &snapshot{
 		image: metadata.EmptyImage(), broker: static.Broker,
 		addressLimits: resolveHosts(static.Broker.MaxConnectionsPerIPOverrides, logger),
 	})
@@ -82,21 +82,21 @@ func (s *Settings) Follow(delta *metadata.Delta, image *metadata.Image) (topics 
 			}
 		}
 	}
-	next.addressLimits = s.current.Load().addressLimits
+	next.addressLimits = atomicptr.Load(&s.current).addressLimits
 	limits := next.broker.MaxConnectionsPerIPOverrides
 	if !maps.Equal(limits, s.Broker().MaxConnectionsPerIPOverrides) {
 		next.addressLimits = resolveHosts(limits, s.logger)
 	}
-	s.current.Store(next)
+	atomicptr.Store(&s.current, next)
 	return topics, brokerChanged
 }
 
 // Broker returns the effective configuration of the node.
-func (s *Settings) Broker() *config.Broker { return s.current.Load().broker }
+func (s *Settings) Broker() *config.Broker { return atomicptr.Load(&s.current).broker }
 
 // Topic returns the effective configuration of a topic. All writable topics without overrides share one value.
 func (s *Settings) Topic(name string) *config.Topic {
-	current := s.current.Load()
+	current := atomicptr.Load(&s.current)
 	overrides := current.broker.OverridesOf(name, current.image.TopicConfig(name))
 	state := current.image.MirroredTopic(name).State
 	if len(overrides) == 0 && !state.IsReadOnly() {
@@ -118,7 +118,7 @@ func (s *Settings) Topic(name string) *config.Topic {
 
 // Group returns the effective configuration of a group.
 func (s *Settings) Group(id string) *config.Group {
-	current := s.current.Load()
+	current := atomicptr.Load(&s.current)
 	overrides := current.image.GroupConfig(id)
 	if len(overrides) == 0 {
 		return current.broker.ResolveGroup(nil)
@@ -133,7 +133,7 @@ func (s *Settings) Group(id string) *config.Group {
 // NetworkLimits returns the effective limits of a network server, given the number of file descriptors that its
 // connections may use.
 func (s *Settings) NetworkLimits(files network.OpenFiles) network.Limits {
-	current := s.current.Load()
+	current := atomicptr.Load(&s.current)
 	b := current.broker
 	limits := network.Limits{
 		MaxRequestBytes:              b.SocketRequestMaxBytes,

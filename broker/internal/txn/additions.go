@@ -86,7 +86,7 @@ func (s *Service) sendToCoordinator(ctx context.Context, a Addition) Failures {
 			return s.addOrVerify(ctx, a, c.AddPartitionsToTxnRetryBackoffMax)
 		}
 		sentAt := time.Now()
-		failures := s.additions.send(p.Leader, a.TransactionalID, a.Partitions, a).await(ctx)
+		failures := s.sendAddition(p.Leader, a.TransactionalID, a.Partitions, a).await(ctx)
 		if a.Version == txnstate.V1 || failures.count(kerr.ConcurrentTransactions) == 0 ||
 			time.Since(start) >= c.AddPartitionsToTxnRetryBackoffMax ||
 			pause.For(ctx, c.AddPartitionsToTxnRetryBackoff-time.Since(sentAt)) != nil {

@@ -159,7 +159,7 @@ func (s *Service) deliverMarkers(ctx context.Context, m Markers) (missing Failur
 	var pending []pendingResult
 	for leader, partitions := range byLeader {
 		if leader != s.opts.NodeID {
-			pending = append(pending, s.markers.send(leader, m.ID, partitions, Markers{m.Marker, partitions}))
+			pending = append(pending, s.sendMarkers(leader, m.ID, partitions, Markers{m.Marker, partitions}))
 		}
 	}
 	if local := byLeader[s.opts.NodeID]; local != nil {

@@ -49,10 +49,11 @@ func (f Failures) count(target error) (n int64) {
 	return n
 }
 
-// batchSender sends items to other brokers in batched requests whose responses have an error code per partition.
-type batchSender[K comparable, T any] struct {
-	peer.Batcher[K, T, map[resultKey[K]]int16]
-}
+// batchSender queues an item for another broker without blocking. The items are sent in batched requests whose
+// responses have an error code per partition.
+type batchSender[K comparable, T any] func(
+	to kafka.NodeID, key K, partitions []kafka.TopicPartition, item T,
+) pendingResult
 
 type resultKey[K comparable] struct {
 	key K
@@ -67,16 +68,21 @@ func newBatchSender[K comparable, T any](
 	client *peer.Client,
 	request func([]T) kmsg.Request,
 	parse func(kmsg.Response, func(K, kafka.TopicPartition, int16)) error,
-) *batchSender[K, T] {
-	c := new(batchSender[K, T])
-	c.Client, c.Request = client, request
+) batchSender[K, T] {
+	c := &peer.Batcher[K, T, map[resultKey[K]]int16]{Client: client, Request: request}
 	c.Parse = func(resp kmsg.Response) (map[resultKey[K]]int16, error) {
 		codes := map[resultKey[K]]int16{}
 		return codes, parse(resp, func(key K, tp kafka.TopicPartition, code int16) {
 			codes[resultKey[K]{key, tp}] = code
 		})
 	}
-	return c
+	return func(to kafka.NodeID, key K, partitions []kafka.TopicPartition, item T) pendingResult {
+		r := pendingResult{partitions, make(chan Failures, 1)}
+		c.Send(to, key, item, func(codes map[resultKey[K]]int16, err error) {
+			r.result <- failuresOf(key, partitions, codes, err)
+		})
+		return r
+	}
 }
 
 // pendingResult is a future for the result of one item passed to a batchSender.
@@ -99,21 +105,19 @@ func networkError(cause error) error {
 	return fmt.Errorf("%w (%s)", kerr.NetworkException, cause.Error())
 }
 
-// send queues an item for a broker without blocking.
-func (c *batchSender[K, T]) send(to kafka.NodeID, key K, partitions []kafka.TopicPartition, item T) pendingResult {
-	r := pendingResult{partitions, make(chan Failures, 1)}
-	c.Send(to, key, item, func(codes map[resultKey[K]]int16, err error) {
-		var f Failures
-		for _, tp := range partitions {
-			if code, ok := codes[resultKey[K]{key, tp}]; ok {
-				f.add(tp, kerr.ErrorForCode(code))
-			} else {
-				f.add(tp, networkError(cmp.Or(err, errPartitionMissing)))
-			}
+// failuresOf returns the errors of an item's partitions in the result of a request.
+func failuresOf[K comparable](
+	key K, partitions []kafka.TopicPartition, codes map[resultKey[K]]int16, err error,
+) Failures {
+	var f Failures
+	for _, tp := range partitions {
+		if code, ok := codes[resultKey[K]{key, tp}]; ok {
+			f.add(tp, kerr.ErrorForCode(code))
+		} else {
+			f.add(tp, networkError(cmp.Or(err, errPartitionMissing)))
 		}
-		r.result <- f
-	})
-	return r
+	}
+	return f
 }
 
 var errPartitionMissing = errors.New("the response does not include the partition")

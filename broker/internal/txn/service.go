@@ -65,11 +65,13 @@ type Stats struct {
 type Service struct {
 	Stats Stats
 
-	opts       Options
-	runtime    coordinator.Runtime[*shard, txnstate.Record]
-	markers    *batchSender[kafka.ProducerID, Markers]
-	additions  *batchSender[string, Addition]
-	listClient *peer.Client
+	opts         Options
+	runtime      coordinator.Runtime[*shard, txnstate.Record]
+	sendMarkers  batchSender[kafka.ProducerID, Markers]
+	sendAddition batchSender[string, Addition]
+	listClient   *peer.Client
+	// clients holds listClient and the clients of the two senders.
+	clients []*peer.Client
 	// elected is signaled when a partition leader may have changed, so that the scan for hanging transactions runs
 	// sooner. It has capacity 1.
 	elected chan struct{}
@@ -106,10 +108,12 @@ func NewService(opts Options) *Service {
 	client := func(name string) *peer.Client {
 		o := opts.Brokers
 		o.ClientID = fmt.Sprintf(name, opts.NodeID)
-		return peer.New(o)
+		c := peer.New(o)
+		s.clients = append(s.clients, c)
+		return c
 	}
-	s.markers = newBatchSender(client(MarkerClientIDFormat), markersRequest, parseMarkersResponse)
-	s.additions = newBatchSender(client("AddPartitionsManager-client-%d"), additionsRequest, parseAdditionsResponse)
+	s.sendMarkers = newBatchSender(client(MarkerClientIDFormat), markersRequest, parseMarkersResponse)
+	s.sendAddition = newBatchSender(client("AddPartitionsManager-client-%d"), additionsRequest, parseAdditionsResponse)
 	s.listClient = client("broker-%d-txn-inquirer")
 	return s
 }
@@ -121,7 +125,7 @@ func (s *Service) Run(ctx context.Context) error {
 	s.mu.Lock()
 	s.stopped = true
 	s.mu.Unlock()
-	for _, c := range s.clients() {
+	for _, c := range s.clients {
 		c.Close()
 	}
 	s.tasks.Wait()
@@ -132,7 +136,7 @@ func (s *Service) Run(ctx context.Context) error {
 func (s *Service) Follow(delta *metadata.Delta, image *metadata.Image) {
 	s.runtime.Follow(delta, image)
 	s.signalElections(delta)
-	for _, c := range s.clients() {
+	for _, c := range s.clients {
 		// Disconnect from fenced brokers, so that requests go to the new partition leaders.
 		c.Disconnect(func(node kafka.NodeID) bool {
 			b := image.Broker(node)
@@ -143,10 +147,6 @@ func (s *Service) Follow(delta *metadata.Delta, image *metadata.Image) {
 
 // LoadTimes returns the longest and the mean time to load a partition of __transaction_state.
 func (s *Service) LoadTimes() (longest, mean time.Duration) { return s.runtime.LoadTimes() }
-
-func (s *Service) clients() []*peer.Client {
-	return []*peer.Client{s.markers.Client, s.additions.Client, s.listClient}
-}
 
 // spawn runs f as a background task of the service. After the service has stopped, it calls f synchronously instead,
 // which is safe because tasks then return without blocking.

@@ -96,11 +96,11 @@ func (cl *Client) backupBroker(ctx context.Context) (int32, error) {
 func callBroker[Args, Result any](
 	ctx context.Context, cl *Client, broker int32, method storetag.Method[Args, Result], args Args,
 ) (result Result, err error) {
-	resp, err := cl.kgo.Broker(int(broker)).RetriableRequest(ctx, method.NewRequest(args))
+	resp, err := cl.kgo.Broker(int(broker)).RetriableRequest(ctx, storetag.NewRequest(method, args))
 	if err != nil {
 		return result, err
 	}
-	result, err = method.ResultOf(resp)
+	result, err = storetag.ResultOf(method, resp)
 	if rejection, ok := errors.AsType[*kafka.Error](err); ok {
 		if errors.Is(rejection.Code, kerr.KafkaStorageError) {
 			// The message is about the object store, so the usual hint about the broker's disk would mislead.

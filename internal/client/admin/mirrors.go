@@ -169,10 +169,10 @@ func (sourceCall) Timeout() int32 { return int32(defaultRequestTimeout.Milliseco
 func callMirror[Args, Result any](
 	ctx context.Context, cl *Client, method storetag.Method[Args, Result], args Args,
 ) (result Result, err error) {
-	var req kmsg.Request = method.NewRequest(args)
+	var req kmsg.Request = storetag.NewRequest(method, args)
 	switch method.Name {
 	case mirrortag.Put.Name, mirrortag.Sync.Name, mirrortag.Compare.Name, mirrortag.Uncopied.Name:
-		req = sourceCall{method.NewRequest(args)}
+		req = sourceCall{storetag.NewRequest(method, args)}
 	}
 	deadline := cl.opts.Now().Add(cl.opts.RequestTimeout)
 	for retry := 0; ; retry++ {
@@ -185,7 +185,7 @@ func callMirror[Args, Result any](
 			resp, err = broker.Request(ctx, req)
 		}
 		if err == nil {
-			result, err = method.ResultOf(resp)
+			result, err = storetag.ResultOf(method, resp)
 		}
 		if errors.Is(err, kerr.ClusterAuthorizationFailed) {
 			return result, mirrorDeniedError(method.Name, args)

@@ -300,7 +300,7 @@ func (r *redrive) flush(ctx context.Context) (err error) {
 	for _, e := range r.entries {
 		at := e.key.Source
 		if ends[at.Topic] == nil {
-			if ends[at.Topic], err = r.sources[at.Topic].EndOffsets(ctx); err != nil {
+			if ends[at.Topic], err = r.sources[at.Topic].Topic.EndOffsets(ctx); err != nil {
 				return err
 			}
 		}

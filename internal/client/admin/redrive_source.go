@@ -27,8 +27,8 @@ const (
 
 // sourceTopic is a topic that a share group consumes. It reads aborted records and transaction markers too.
 type sourceTopic struct {
-	*fetch.Topic
-	id string
+	Topic *fetch.Topic
+	id    string
 	// settings is empty if the user may not describe them.
 	settings map[string]string
 	ends     []int64
@@ -40,7 +40,7 @@ type sourceTopic struct {
 // contains reports whether the topic has ever had a record at a location.
 func (t *sourceTopic) contains(ctx context.Context, at LetterSource) (_ bool, err error) {
 	if int(at.Partition) >= len(t.ends) || at.Offset >= t.ends[at.Partition] {
-		t.ends, err = t.EndOffsets(ctx)
+		t.ends, err = t.Topic.EndOffsets(ctx)
 	}
 	return err == nil && at.Offset < t.ends[at.Partition], err
 }
@@ -49,7 +49,7 @@ func (t *sourceTopic) contains(ctx context.Context, at LetterSource) (_ bool, er
 func (t *sourceTopic) read(ctx context.Context, at LetterSource) (*kgo.Record, error) {
 	records := t.cache[at.Partition]
 	if len(records) == 0 || at.Offset < records[0].Offset || at.Offset > records[len(records)-1].Offset {
-		chunk, err := t.Next(ctx, at.Partition, fetch.Position{Offset: at.Offset}, t.ends[at.Partition])
+		chunk, err := t.Topic.Next(ctx, at.Partition, fetch.Position{Offset: at.Offset}, t.ends[at.Partition])
 		if err != nil {
 			return nil, err
 		}
@@ -74,7 +74,7 @@ func (t *sourceTopic) findOriginal(
 	ctx context.Context, l *DeadLetter, letter *kgo.Record,
 ) (original *kgo.Record, doubt string, err error) {
 	at := l.Source
-	if t == nil || at.Partition < 0 || int(at.Partition) >= len(t.Leaders) || at.Offset < 0 {
+	if t == nil || at.Partition < 0 || int(at.Partition) >= len(t.Topic.Leaders) || at.Offset < 0 {
 		return nil, "the group does not consume that partition", nil
 	}
 	existed, err := t.contains(ctx, at)
@@ -148,7 +148,7 @@ func redrivenRecord(original *kgo.Record, key redriveKey, now time.Time) *kgo.Re
 func (t *sourceTopic) findRedriven(
 	ctx context.Context, partition int32, from int64, entries []*redriveEntry,
 ) (found map[*redriveEntry]bool, isComplete bool, err error) {
-	ends, err := t.EndOffsets(ctx)
+	ends, err := t.Topic.EndOffsets(ctx)
 	if err != nil || partition < 0 || int(partition) >= len(ends) {
 		return nil, false, err
 	}
@@ -158,8 +158,8 @@ func (t *sourceTopic) findRedriven(
 	}
 	found, isComplete = map[*redriveEntry]bool{}, true
 	next, producerID, errAborted := from, int64(-1), errors.New("reached the abort marker")
-	t.OnDeleted = func(fetch.Range) {} // The gap in the offsets shows this, and also shows compaction.
-	err = t.Read(ctx, []fetch.Range{{Partition: partition, Start: from, End: ends[partition]}},
+	t.Topic.OnDeleted = func(fetch.Range) {} // The gap in the offsets shows this, and also shows compaction.
+	err = t.Topic.Read(ctx, []fetch.Range{{Partition: partition, Start: from, End: ends[partition]}},
 		func(r *kgo.Record) error {
 			isComplete, next = isComplete && r.Offset == next, r.Offset+1
 			if r.Attrs.IsControl() && r.ProducerID == producerID {

@@ -82,9 +82,9 @@ func (m *Mirror) awaitState(want mirrortag.State) {
 func call[Args, Result any](m *Mirror, method storetag.Method[Args, Result], args Args) (result Result) {
 	m.t.Helper()
 	must.Eventually(m.t, method.Name, func() error {
-		resp, err := m.standby.Request(m.t.Context(), method.NewRequest(args))
+		resp, err := m.standby.Request(m.t.Context(), storetag.NewRequest(method, args))
 		if err == nil {
-			result, err = method.ResultOf(resp)
+			result, err = storetag.ResultOf(method, resp)
 		}
 		if !kerr.IsRetriable(err) {
 			must.OK(m.t, err)

@@ -26,7 +26,7 @@ func (o Options) ConnectSchema(t *schema.AvroType) (*connect.Schema, error) {
 
 // deriver converts one Avro schema.
 type deriver struct {
-	Options
+	Options Options
 	// path holds the types that are being converted, and size counts all converted types.
 	path []*schema.AvroType
 	size int
@@ -139,7 +139,7 @@ func bytesSchema(t *schema.AvroType) *connect.Schema {
 
 // setMetadata appends a parameter, unless it is empty or connect.meta.data is false.
 func (d *deriver) setMetadata(s *connect.Schema, name, value string) {
-	if value != "" && !d.OmitsMetadata {
+	if value != "" && !d.Options.OmitsMetadata {
 		values.SetParameter(s, name, value)
 	}
 }
@@ -165,7 +165,7 @@ func (d *deriver) union(t *schema.AvroType) (*connect.Schema, error) {
 			continue
 		}
 		name := branch.String()
-		if !d.IsEnhanced {
+		if !d.Options.IsEnhanced {
 			_, name = splitName(name)
 		}
 		if s.FieldIndex(name) >= 0 {
@@ -200,7 +200,7 @@ func (d *deriver) addMetadata(s *connect.Schema, t *schema.AvroType) {
 	if version, ok := t.NumberAttribute("connect.version"); ok {
 		s.Version = int(version)
 	}
-	if !d.OmitsMetadata {
+	if !d.Options.OmitsMetadata {
 		s.Doc = t.StringAttribute("connect.doc")
 		parameters, _ := jsontree.Parse([]byte(t.AttributeJSON("connect.parameters"))) // It is nil if there are none.
 		for name, value := range parameters.Members() {

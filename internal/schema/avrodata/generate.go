@@ -34,9 +34,9 @@ func (o Options) Schema(s *connect.Schema) (*schema.Schema, error) {
 
 // generator writes the text of an Avro schema.
 type generator struct {
-	Options
-	text []byte
-	err  error
+	Options Options
+	text    []byte
+	err     error
 	// defined holds the named types that have been written, by their full names.
 	defined map[string]*connect.Schema
 	// unnamed holds the structs that have got a default name.
@@ -89,7 +89,7 @@ func (g *generator) nonNull(s *connect.Schema) {
 	switch {
 	case s.Type == connect.TypeStruct:
 		isNew = g.record(s)
-	case s.Type == connect.TypeString && g.IsEnhanced && s.Parameter(enumParameter) != "":
+	case s.Type == connect.TypeString && g.Options.IsEnhanced && s.Parameter(enumParameter) != "":
 		isNew = g.enum(s)
 	case s.Type == connect.TypeBytes && s.Name != "" && s.Parameter(fixedSizeParameter) != "":
 		isNew = g.beginNamed("fixed", s.Name, s)
@@ -119,7 +119,7 @@ func (g *generator) nonNull(s *connect.Schema) {
 func (g *generator) beginNamed(kind, fullName string, s *connect.Schema) bool {
 	parts := strings.Split(fullName, ".")
 	for i := range parts {
-		parts[i] = g.scrub(parts[i])
+		parts[i] = g.Options.scrub(parts[i])
 	}
 	fullName = strings.Join(parts, ".")
 	space, name := splitName(fullName)
@@ -179,7 +179,7 @@ func (g *generator) fields(parent *connect.Schema, fields ...connect.Field) {
 	g.member("fields", "[")
 	for _, field := range fields {
 		g.text = append(jsontree.AppendComma(g.text), '{')
-		g.textMember("name", g.scrub(field.Name))
+		g.textMember("name", g.Options.scrub(field.Name))
 		g.member("type", "")
 		g.nullable(field.Schema)
 		g.textMember("doc", parent.Parameter(fieldDocPrefix+field.Name))
@@ -234,7 +234,7 @@ func (g *generator) attributes(s *connect.Schema) {
 		g.member("scale", g.integerParameter(s, "scale", ""))
 		g.member("precision", g.integerParameter(s, PrecisionParameter, defaultPrecisionText))
 	}
-	if !g.OmitsMetadata {
+	if !g.Options.OmitsMetadata {
 		g.metadata(s)
 	}
 	g.textMember("logicalType", logicalType(s.Name))
@@ -329,7 +329,7 @@ func (g *generator) structValue(s *connect.Struct) {
 	}
 	g.write("{")
 	for i, field := range s.Schema.Fields {
-		g.member(g.scrub(field.Name), "")
+		g.member(g.Options.scrub(field.Name), "")
 		g.value(field.Schema, values.Field(s, i, true).Value)
 	}
 	g.write("}")

@@ -21,7 +21,7 @@ const Name = service.Connect
 
 // instance is a worker with its REST API.
 type instance struct {
-	*worker.Worker
+	Worker *worker.Worker
 	http.Handler
 }
 

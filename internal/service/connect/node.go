@@ -104,7 +104,7 @@ func open(h *service.Host, plugins func() catalog.Catalog) (service.Handler, err
 	})
 	n.running.Go(func() {
 		if h.Node.AwaitTopic(h.Context(), s.worker.ConfigTopic) == nil {
-			n.instance().Wake()
+			n.instance().Worker.Wake()
 		}
 	})
 	return n, nil
@@ -114,7 +114,7 @@ func open(h *service.Host, plugins func() catalog.Catalog) (service.Handler, err
 func (n *nodeService) run(i *instance) {
 	ctx, policy := n.host.Context(), backoff.Policy{Min: time.Second, Max: time.Minute}
 	for retry := 0; ; retry++ {
-		err := i.Run(ctx)
+		err := i.Worker.Run(ctx)
 		if ctx.Err() != nil {
 			return
 		}
@@ -130,7 +130,7 @@ func (n *nodeService) ServeHTTP(w http.ResponseWriter, r *http.Request) { n.inst
 
 func (n *nodeService) WriteMetrics(w io.Writer) error {
 	if i := n.built.Load(); i != nil {
-		return writeMetrics(w, i.Health(), i.LocalTasks())
+		return writeMetrics(w, i.Worker.Health(), i.Worker.LocalTasks())
 	}
 	return nil
 }

@@ -86,7 +86,8 @@ func (ps ports) serve(host *service.Host, i *instance) {
 	guard := host.Guard()
 	metrics := guard.ProtectMetrics(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
-		_ = writeMetrics(w, i.Health(), i.LocalTasks()) // An error means that the client has disconnected.
+		// An error means that the client has disconnected.
+		_ = writeMetrics(w, i.Worker.Health(), i.Worker.LocalTasks())
 	}))
 	for _, p := range ps {
 		p.server.Serve(p.listener, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

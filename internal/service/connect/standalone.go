@@ -130,7 +130,7 @@ func (o Standalone) Run(ctx context.Context) error {
 	}.build()
 	ports.serve(host, i)
 	o.Logger.Info("The Connect worker is starting", "worker", id, "url", ports.url(), "login", host.RequiresLogin())
-	return i.Run(ctx)
+	return i.Worker.Run(ctx)
 }
 
 func (o Standalone) loadSettings() (*settings, error) {

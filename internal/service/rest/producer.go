@@ -68,7 +68,7 @@ type envelope struct {
 }
 
 // jsonTime is a time that JSON represents as an RFC 3339 string or as Unix milliseconds.
-type jsonTime struct{ time.Time }
+type jsonTime struct{ Time time.Time }
 
 func (t *jsonTime) UnmarshalJSON(b []byte) error {
 	if ms, err := strconv.ParseInt(string(b), 10, 64); err == nil {

@@ -54,7 +54,7 @@ type userClusters struct {
 
 // userCluster is a cluster that the statements of one user share. The mutex of userClusters guards its own fields.
 type userCluster struct {
-	*cluster
+	cluster    *cluster
 	statements int
 	idle       *time.Timer
 }
@@ -118,7 +118,7 @@ func (p *userClusters) closeIfIdle(user usertag.User, u *userCluster) {
 	}
 	p.mu.Unlock()
 	if isIdle {
-		u.client.Close()
+		u.cluster.client.Close()
 	}
 }
 
@@ -129,7 +129,7 @@ func (p *userClusters) close() {
 	p.mu.Unlock()
 	for _, u := range all {
 		u.idle.Stop()
-		u.client.Close()
+		u.cluster.client.Close()
 	}
 }
 

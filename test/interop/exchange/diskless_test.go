@@ -98,9 +98,9 @@ func callStore[Args, Result any](
 	ctx context.Context, t *testing.T, b *kgo.Broker, method storetag.Method[Args, Result],
 ) Result {
 	var args Args
-	response, err := b.Request(ctx, method.NewRequest(args))
+	response, err := b.Request(ctx, storetag.NewRequest(method, args))
 	check(t, err, "call "+method.Name)
-	result, err := method.ResultOf(response)
+	result, err := storetag.ResultOf(method, response)
 	check(t, err, "call "+method.Name)
 	return result
 }

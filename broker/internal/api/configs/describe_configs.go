@@ -52,10 +52,10 @@ const maxSharedDescriptions = 256
 // describer serves one DescribeConfigs request. It caches descriptions that are identical for many resources, because
 // most topics have the same config overrides and a client can list any number of groups, even nonexistent ones.
 type describer struct {
-	*Handlers
-	image  *metadata.Image
-	req    *kmsg.DescribeConfigsRequest
-	shared map[metadata.ConfigResource]description
+	Handlers *Handlers
+	image    *metadata.Image
+	req      *kmsg.DescribeConfigsRequest
+	shared   map[metadata.ConfigResource]description
 }
 
 // description holds all configs of a resource, and their names in the same order.
@@ -68,14 +68,14 @@ type description struct {
 func (d *describer) configs(
 	resource metadata.ConfigResource, names []string,
 ) ([]kmsg.DescribeConfigsResponseResourceConfig, error) {
-	if err := d.checkResource(d.image, resource); err != nil {
+	if err := d.Handlers.checkResource(d.image, resource); err != nil {
 		return nil, err
 	}
 	key, share := d.cacheKey(resource)
 	found, ok := d.shared[key]
 	if !share || !ok {
 		found = description{}
-		for _, entry := range d.describe(d.image, resource) {
+		for _, entry := range d.Handlers.describe(d.image, resource) {
 			found.names = append(found.names, entry.Name)
 			found.configs = append(found.configs, describeEntry(entry, d.req))
 		}
@@ -102,7 +102,7 @@ func (d *describer) cacheKey(resource metadata.ConfigResource) (name metadata.Co
 	case metadata.ResourceBroker, metadata.ResourceBrokerLogger:
 		if resource.Name != "" {
 			// Normalize the broker ID, which has many spellings, such as "1" and "+001".
-			resource.Name = nodeName(d.nodeID())
+			resource.Name = nodeName(d.Handlers.nodeID())
 		}
 		return resource, true
 	case metadata.ResourceTopic:

@@ -20,9 +20,32 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 )
 
+// Service is the part of mirror.Service that serves calls.
+type Service interface {
+	Put(context.Context, mirrortag.PutArgs) (struct{}, error)
+	Delete(context.Context, mirrortag.Selection) (struct{}, error)
+	Freeze(context.Context, mirrortag.Selection) (struct{}, error)
+	Resume(context.Context, mirrortag.ResumeArgs) (struct{}, error)
+	Stop(context.Context, mirrortag.StopArgs) (struct{}, error)
+	Describe(context.Context, mirrortag.DescribeArgs, func(mirror string) bool) ([]mirrortag.Mirror, error)
+	Report(context.Context, mirrortag.Selection) ([]mirrortag.Outcome, error)
+	Sync(context.Context, mirrortag.Selection) (mirrortag.Readiness, error)
+	Compare(context.Context, mirrortag.CompareArgs) ([]mirrortag.Difference, error)
+	Uncopied(context.Context, mirrortag.Selection) ([]mirrortag.Problem, error)
+	ChangedProperties(context.Context, mirrortag.Spec) ([]string, error)
+
+	// Only other brokers call the remaining methods.
+	LocalStatus(context.Context, mirror.StatusArgs) (mirror.BrokerStatus, error)
+	LocalSync(context.Context, mirror.SyncArgs) (mirrortag.Readiness, error)
+	LocalCompare(context.Context, mirror.CompareArgs) ([]mirror.Comparison, error)
+	LocalGroups(context.Context, mirror.GroupsArgs) (mirror.Groups, error)
+	ImportOffsets(context.Context, mirror.ImportArgs) (map[string]mirror.ImportFailure, error)
+	LimitOffsets(context.Context, mirror.LimitArgs) (struct{}, error)
+}
+
 // Handlers serves the calls about mirrors.
 type Handlers struct {
-	Mirrors *mirror.Service
+	Mirrors Service
 	// Image returns metadata whose ACLs are enforced.
 	Image func() *metadata.Image
 	// Audit records the changes that a call has requested, and its result.

@@ -97,7 +97,8 @@ func (r *Router) announce(rc *request.Context, key ClientKey) (calls []chan stru
 			continue
 		}
 		done := make(chan struct{})
-		if r.announcer.Send(b.ID, ExemptCall.NewRequest(key), func(kmsg.Response, error) { close(done) }) == nil {
+		req := storetag.NewRequest(ExemptCall, key)
+		if r.announcer.Send(b.ID, req, func(kmsg.Response, error) { close(done) }) == nil {
 			calls = append(calls, done)
 		}
 	}

@@ -153,11 +153,11 @@ func (r *Router) forward(ctx context.Context, l lane, c caller, req kmsg.Request
 	if len(f.Body) > maxForwardedBytes {
 		return nil, kerr.MessageTooLarge
 	}
-	outer, err := r.leaders.do(ctx, l, c, ForwardCall.NewRequest(f))
+	outer, err := r.leaders.do(ctx, l, c, storetag.NewRequest(ForwardCall, f))
 	if err != nil {
 		return nil, err
 	}
-	body, err := ForwardCall.ResultOf(outer)
+	body, err := storetag.ResultOf(ForwardCall, outer)
 	if err != nil {
 		return nil, err
 	}

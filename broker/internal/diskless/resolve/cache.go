@@ -329,9 +329,9 @@ func (c *Cache) evict() {
 		return
 	}
 	type candidate struct {
-		*partition
-		run  *run
-		idle time.Duration
+		partition *partition
+		run       *run
+		idle      time.Duration
 	}
 	var all []candidate
 	for _, p := range c.all() {
@@ -348,6 +348,6 @@ func (c *Cache) evict() {
 	}
 	slices.SortStableFunc(all, func(a, b candidate) int { return cmp.Compare(b.idle, a.idle) })
 	for ; len(all) > 0 && c.size.Load() > limit/8*7; all = all[1:] {
-		all[0].remove(func(r *run) bool { return r == all[0].run })
+		all[0].partition.remove(func(r *run) bool { return r == all[0].run })
 	}
 }

@@ -200,10 +200,10 @@ func (c *Cache) Open(ctx context.Context, r *replica.Replica, from, to kafka.Off
 
 // reader is the result of Open.
 type reader struct {
-	ctx context.Context
-	*partition
-	from, to kafka.Offset
-	unread   []record.Batch
+	ctx       context.Context
+	partition *partition
+	from, to  kafka.Offset
+	unread    []record.Batch
 }
 
 func (r *reader) Read(p []byte) (n int, err error) {
@@ -212,7 +212,7 @@ func (r *reader) Read(p []byte) (n int, err error) {
 			return 0, io.EOF
 		}
 		q := replica.RemoteRead{From: r.from, UpTo: r.to, MaxBytes: maxChunkBytes}
-		if r.unread, err = r.next(r.ctx, q); err != nil {
+		if r.unread, err = r.partition.next(r.ctx, q); err != nil {
 			return 0, err
 		}
 		r.from = r.unread[len(r.unread)-1].NextOffset()

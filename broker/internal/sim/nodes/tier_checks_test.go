@@ -323,9 +323,9 @@ func callBroker[Args, Result any](
 ) (result Result, err error) {
 	ctx, cancel := context.WithTimeout(c.ctx, 2*sessionTimeout)
 	defer cancel()
-	resp, err := c.operator.SeedBrokers()[slices.Index(c.brokers, m)].Request(ctx, method.NewRequest(args))
+	resp, err := c.operator.SeedBrokers()[slices.Index(c.brokers, m)].Request(ctx, storetag.NewRequest(method, args))
 	if err != nil {
 		return result, err
 	}
-	return method.ResultOf(resp)
+	return storetag.ResultOf(method, resp)
 }

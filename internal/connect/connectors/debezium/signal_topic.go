@@ -63,9 +63,11 @@ func (p *topicPosition) rewind(topicID string) {
 	p.TopicID, p.Partitions, p.Start = topicID, map[int32]partitionPosition{}, p.Latest
 }
 
-func (t *signalTopic) listen(ctx context.Context, interval time.Duration) {
+// listenToTopic passes the signals after the stored position to inbox, until ctx ends.
+func listenToTopic(ctx context.Context, o SnapshotOptions, task *connect.Task, stored string, inbox chan<- delivery) {
+	t := newSignalTopic(o, task, stored, inbox)
 	// Storing the start keeps a connector that is stopped for hours from skipping the signals of that time.
-	for err := t.deliver(ctx, signal{}); err == nil; err = pause.For(ctx, interval) {
+	for err := t.deliver(ctx, signal{}); err == nil; err = pause.For(ctx, o.PollInterval) {
 		var alert string
 		if err := t.read(ctx); ctx.Err() != nil {
 			break

@@ -66,8 +66,7 @@ func (s *Snapshots[T]) Listen(ctx context.Context) {
 		s.listeners.Go(func() { s.listenToWorker(ctx, state.Request, min(interval, time.Second)) })
 	}
 	if s.options.SignalTopic != "" {
-		topic := newSignalTopic(s.options, &s.task.Task, state.TopicPosition, s.inbox)
-		s.listeners.Go(func() { topic.listen(ctx, interval) })
+		s.listeners.Go(func() { listenToTopic(ctx, s.options, &s.task.Task, state.TopicPosition, s.inbox) })
 	}
 }
 

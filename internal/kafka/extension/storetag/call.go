@@ -34,7 +34,7 @@ type Method[Args, Result any] struct {
 }
 
 // NewRequest returns the request that calls the method.
-func (m Method[Args, Result]) NewRequest(args Args) *kmsg.DescribeClusterRequest {
+func NewRequest[Args, Result any](m Method[Args, Result], args Args) *kmsg.DescribeClusterRequest {
 	return newRequest(m.Name, args)
 }
 
@@ -50,7 +50,7 @@ func newRequest(method string, args any) *kmsg.DescribeClusterRequest {
 
 // ResultOf returns the result in the response to a request from NewRequest. It returns a *kafka.Error if the call
 // failed, and ErrUnsupported if the broker does not know the method.
-func (m Method[Args, Result]) ResultOf(response kmsg.Response) (result Result, err error) {
+func ResultOf[Args, Result any](m Method[Args, Result], response kmsg.Response) (result Result, err error) {
 	err = decodeResult(m.Name, response, &result)
 	return result, err
 }

@@ -173,7 +173,7 @@ func (c *converter) newReader(ctx context.Context, key topicAndID) (reader, erro
 	if err != nil {
 		return nil, err
 	}
-	subject, _ := c.Subject(key.topic, source.Name()) // A schema without a subject can still be read.
+	subject, _ := c.Subject(key.topic, source.Schema.Name()) // A schema without a subject can still be read.
 	read, err := c.versionedReader(ctx, subject, source)
 	if err != nil || !c.readsLatest {
 		return read, err

@@ -31,8 +31,8 @@ type subjectAndText struct{ subject, text string }
 
 // registered is a schema with its ID.
 type registered struct {
-	*schema.Schema
-	id schema.ID
+	Schema *schema.Schema
+	id     schema.ID
 }
 
 func newRegistry(config *connect.Config, use connect.ConverterOptions) (*registry, error) {
@@ -170,7 +170,7 @@ func (r *registry) latestOf(ctx context.Context, subject string, want schema.Typ
 	}
 	latest, err := r.byID(ctx, schema.ID{Number: version.ID}, subject, want)
 	if err == nil {
-		r.latest.Put(subject, latest, len(latest.Text()))
+		r.latest.Put(subject, latest, len(latest.Schema.Text()))
 	}
 	return latest, err
 }
