@@ -46,13 +46,13 @@ func (osFS) Lock(name string) (io.Closer, error) {
 }
 
 // lockedFile is a file that holds a lock.
-type lockedFile struct{ file *os.File }
+type lockedFile struct{ *os.File }
 
 // Close releases the lock before it closes the file. Closing alone would not release it while this process starts a
 // child, because the child has a copy of the descriptor until it calls exec.
 func (f lockedFile) Close() error {
-	_ = unlockFile(f.file) // After a failure, closing the last descriptor still releases the lock.
-	return f.file.Close()
+	_ = unlockFile(f.File) // After a failure, closing the last descriptor still releases the lock.
+	return f.File.Close()
 }
 
 func (f osFS) RenameNoReplace(oldName, newName string) error {
