@@ -24,7 +24,6 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension/historytag"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 	"moldau.dev/moldau/internal/schema/registryclient"
-	streamsadmin "moldau.dev/moldau/internal/streams/admin"
 	"moldau.dev/moldau/internal/streams/plan"
 	"moldau.dev/moldau/internal/streams/planstore"
 )
@@ -35,10 +34,21 @@ const (
 	maxPlanReads = 8
 )
 
+// Cluster is the part of admin.Client that Gather uses.
+type Cluster interface {
+	ClusterPermissions(context.Context) (may func(kmsg.ACLOperation) bool, _ error)
+	ListTopics(context.Context, admin.ListTopicsRequest) ([]admin.TopicSummary, error)
+	ListReaders(ctx context.Context, topics ...string) ([]admin.Reader, error)
+	ListWriters(ctx context.Context, topics ...string) (map[string][]historytag.Writer, error)
+	ListDelayTopics(ctx context.Context, names ...string) ([]admin.DelayTopic, error)
+	ListTables(context.Context) ([]admin.Table, error)
+}
+
 // Sources holds the clients that Gather uses. They have the permissions of one user.
 type Sources struct {
-	// Streams provides the Kafka client and the admin client too.
-	Streams *streamsadmin.Client
+	Cluster Cluster
+	// Plan is the method of the Client in package streams/admin.
+	Plan func(ctx context.Context, g *client.Group, topics map[string]bool) (*plan.Plan, error)
 	// Connect is a Connect worker, and SQL the SQL service. Gather sends them one request at a time.
 	Connect, SQL doctor.Service
 	// Topics, if not empty, restricts the result to what Graph.Usage needs for these topics.
@@ -90,7 +100,7 @@ type query struct {
 
 // Gather returns the data flow as the user sees it. It fails only if the topics cannot be listed, or if ctx ends.
 func Gather(ctx context.Context, sources Sources, now time.Time) (*Graph, error) {
-	g := &gatherer{Sources: sources, cluster: sources.Streams.Cluster}
+	g := &gatherer{Sources: sources}
 	g.now, g.Timeout = now, cmp.Or(g.Timeout, defaultTimeout)
 	if err := g.askBrokers(ctx); err != nil {
 		return nil, err
@@ -105,7 +115,6 @@ func Gather(ctx context.Context, sources Sources, now time.Time) (*Graph, error)
 // gatherer holds the state of one call of Gather. Each of its goroutines fills different fields of facts.
 type gatherer struct {
 	Sources
-	cluster *admin.Client
 	// isRestricted is true if the user may not describe the cluster. The brokers then list only some of the groups.
 	isRestricted, mayReadSettings bool
 
@@ -128,23 +137,23 @@ func (g *gatherer) askBrokers(ctx context.Context) error {
 	defer wg.Wait()
 	wg.Go(func() {
 		var err error
-		g.readers, err = g.cluster.ListReaders(ctx, g.Topics...)
+		g.readers, err = g.Cluster.ListReaders(ctx, g.Topics...)
 		g.miss("groups and applications", err)
 	})
 	wg.Go(func() {
 		var err error
-		g.tables, err = g.cluster.ListTables(ctx)
+		g.tables, err = g.Cluster.ListTables(ctx)
 		if !errors.Is(err, storetag.ErrUnsupported) { // Such a broker has no tables.
 			g.miss("tables", err)
 		}
 	})
 	wg.Go(func() {
 		var err error
-		g.delays, err = g.cluster.ListDelayTopics(ctx)
+		g.delays, err = g.Cluster.ListDelayTopics(ctx)
 		g.miss("delay topics", err)
 	})
 	wg.Go(func() { g.readWriters(ctx) })
-	topics, err := g.cluster.ListTopics(ctx, admin.ListTopicsRequest{Internal: true, MetadataOnly: true})
+	topics, err := g.Cluster.ListTopics(ctx, admin.ListTopicsRequest{Internal: true, MetadataOnly: true})
 	g.topics = make(map[string]bool, len(topics))
 	for _, t := range topics {
 		g.topics[t.Topic] = true
@@ -157,14 +166,14 @@ func (g *gatherer) askBrokers(ctx context.Context) error {
 
 func (g *gatherer) readWriters(ctx context.Context) {
 	// If the permissions are unknown, the requests are tried.
-	may, err := g.cluster.ClusterPermissions(ctx)
+	may, err := g.Cluster.ClusterPermissions(ctx)
 	g.isRestricted = err == nil && !may(kmsg.ACLOperationDescribe)
 	g.mayReadSettings = err != nil || may(kmsg.ACLOperationDescribeConfigs)
 	if g.isRestricted {
 		g.miss("producers, connectors, and the groups and queries of other users", errRestricted)
 		return
 	}
-	g.writers, err = g.cluster.ListWriters(ctx, g.Topics...)
+	g.writers, err = g.Cluster.ListWriters(ctx, g.Topics...)
 	g.hasAllWriters = err == nil
 	g.miss("producers", err)
 }
@@ -270,7 +279,7 @@ func (g *gatherer) readPlans(ctx context.Context) error {
 			continue
 		}
 		reads.Go(func() error {
-			p, err := g.Streams.Plan(ctx, r.Group, g.topics)
+			p, err := g.Plan(ctx, r.Group, g.topics)
 			g.mu.Lock()
 			defer g.mu.Unlock()
 			g.plans[name] = p

@@ -72,7 +72,7 @@ type rowWriter struct {
 	table *table.Table
 
 	// output and layout are nil until the first row. They belong to the current schema and spec of table.
-	output *datafile.FanOut
+	output datafile.FanOut
 	layout *datafile.Layout
 	// files holds the files of earlier outputs.
 	files []iceberg.DataFile

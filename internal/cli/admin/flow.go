@@ -138,8 +138,9 @@ func newFlowServices(conn *cmdline.Connection, cmd *cobra.Command) flowServices 
 func (f flowServices) sources(s *session) flow.Sources {
 	// This client shows no progress, because Gather sends its requests concurrently.
 	cluster := admin.New(s.kafka, admin.Options{Now: s.env.Now})
+	streams := &streamsadmin.Client{Kafka: s.kafka, Cluster: cluster}
 	return flow.Sources{
-		Streams: &streamsadmin.Client{Kafka: s.kafka, Cluster: cluster},
+		Cluster: cluster, Plan: streams.Plan,
 		Connect: doctor.Service{Send: f.worker.Send, IsNamed: f.worker.IsNamed()},
 		SQL:     doctor.Service{Send: f.sql.Send, IsNamed: f.sql.IsNamed()},
 	}

@@ -98,9 +98,24 @@ type Result[T any] struct {
 	Err   error
 }
 
+// Cluster is the part of admin.Client that Gather uses.
+type Cluster interface {
+	CheckClusterPermission(context.Context, kmsg.ACLOperation) error
+	Inventory(context.Context) (*admin.Inventory, error)
+	ListGroupOffsets(context.Context) ([]admin.GroupOffsets, error)
+	BalancerStatus(context.Context) (*operations.BalancerStatus, error)
+	Decommissions(context.Context) ([]operations.Decommission, error)
+	ListMoves(context.Context) ([]admin.Reassignment, error)
+	DamagedReplicas(context.Context) ([]admin.DamagedReplica, error)
+	StoreStatus(ctx context.Context, topics []string) (admin.StoreStatus, error)
+	ListDelayTopics(ctx context.Context, names ...string) ([]admin.DelayTopic, error)
+	ListMirrors(context.Context) ([]mirrortag.Mirror, error)
+	ListTables(context.Context) ([]admin.Table, error)
+}
+
 // Gather reads the facts as the user of cl. It changes nothing. It fails only if the cluster's metadata cannot be read,
 // or if ctx ends.
-func Gather(ctx context.Context, cl *admin.Client, sources Sources, now time.Time) (*Facts, error) {
+func Gather(ctx context.Context, cl Cluster, sources Sources, now time.Time) (*Facts, error) {
 	facts := &Facts{Now: now}
 	began := time.Now()
 	requests, cancel := context.WithCancel(ctx)
@@ -143,7 +158,7 @@ func Gather(ctx context.Context, cl *admin.Client, sources Sources, now time.Tim
 	return facts, nil
 }
 
-func readGroups(ctx context.Context, cl *admin.Client, sources Sources) Result[[]Group] {
+func readGroups(ctx context.Context, cl Cluster, sources Sources) Result[[]Group] {
 	all, err := cl.ListGroupOffsets(ctx)
 	groups := make([]Group, len(all))
 	for i, g := range all {

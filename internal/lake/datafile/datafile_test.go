@@ -43,7 +43,7 @@ func write(t *testing.T, target Target, n int64) ([]iceberg.DataFile, error) {
 	return output.Flush()
 }
 
-func open(t *testing.T, target Target, f iceberg.DataFile) *Reader {
+func open(t *testing.T, target Target, f iceberg.DataFile) Reader {
 	return must.Get(Open(t.Context(), target.Dir,
 		&table.File{URL: f.FilePath(), Size: f.FileSizeBytes(), Rows: f.Count()}))(t)
 }
@@ -79,7 +79,7 @@ func TestCopyOfSeveralRowGroupsHasRightBounds(t *testing.T) {
 		f.UpperBoundValues()[1],
 	)
 	if groups := len(
-		open(t, target, f).file.RowGroups(),
+		open(t, target, f).(*fileReader).file.RowGroups(),
 	); groups != 2 || f.Count() != 5990 || lower != 10 ||
 		upper != 5999 {
 		t.Errorf("got %d rows from %d to %d in %d row groups", f.Count(), lower, upper, groups)

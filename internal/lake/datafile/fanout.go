@@ -29,7 +29,22 @@ const (
 // Only a limited number of partitions have an open file. The rows of the other partitions are buffered. When these
 // rows reach maxPendingSize, all files are completed, and the FanOut starts again. The caller must end it with
 // Flush or Abort.
-type FanOut struct {
+type FanOut interface {
+	// Check returns an error if a partition value of the row is too long.
+	Check(r *Row) error
+	// Write adds a row from an Encoder of the target's layout. The row must have passed Check. The caller may reuse r,
+	// but must not modify the byte slices that were encoded.
+	Write(r *Row) error
+	// Files returns about the number of files that Flush would return.
+	Files() int
+	// Flush completes all files, and returns them.
+	Flush() ([]iceberg.DataFile, error)
+	// Abort discards the unfinished files. It does nothing after a successful Flush.
+	Abort()
+}
+
+// fanOut implements FanOut.
+type fanOut struct {
 	ctx    context.Context //nolint:containedctx // Uploads continue between the calls.
 	target Target
 	fields []partitionField
@@ -54,12 +69,12 @@ type partition struct {
 	key partitionKey
 	// pending holds the rows that have not been passed to writer yet.
 	pending Row
-	writer  *Writer
+	writer  Writer
 }
 
 // NewFanOut returns a FanOut whose uploads use ctx. It ignores target.Partition.
-func NewFanOut(ctx context.Context, target Target) (*FanOut, error) {
-	f := &FanOut{ctx: ctx, target: target, partitions: map[partitionKey]*partition{}}
+func NewFanOut(ctx context.Context, target Target) (FanOut, error) {
+	f := &fanOut{ctx: ctx, target: target, partitions: map[partitionKey]*partition{}}
 	for i, field := range target.Spec.Fields() {
 		source := target.Layout.leafByID(field.SourceID())
 		if i >= maxPartitionFields || source == nil || !columns.CanPartition(field.Transform, source.Type) {
@@ -70,8 +85,7 @@ func NewFanOut(ctx context.Context, target Target) (*FanOut, error) {
 	return f, nil
 }
 
-// Check returns an error if a partition value of the row is too long.
-func (f *FanOut) Check(r *Row) error {
+func (f *fanOut) Check(r *Row) error {
 	for i := range f.fields {
 		field := &f.fields[i]
 		if len(bytesOf(r.columns[field.source.first][0])) <= maxPartitionValue {
@@ -85,9 +99,7 @@ func (f *FanOut) Check(r *Row) error {
 	return nil
 }
 
-// Write adds a row from an Encoder of the target's layout. The row must have passed Check. The caller may reuse r, but
-// must not modify the byte slices that were encoded.
-func (f *FanOut) Write(r *Row) error {
+func (f *fanOut) Write(r *Row) error {
 	var key partitionKey
 	for i := range f.fields {
 		key[i] = f.fields[i].valueOf(r)
@@ -144,7 +156,7 @@ func (f *partitionField) valueOf(r *Row) iceberg.Literal {
 }
 
 // drain passes the pending rows of a partition to its writer.
-func (f *FanOut) drain(p *partition) error {
+func (f *fanOut) drain(p *partition) error {
 	if p.pending.size == 0 {
 		return nil
 	}
@@ -164,7 +176,7 @@ func (f *FanOut) drain(p *partition) error {
 	return p.writer.write(&p.pending)
 }
 
-func (f *FanOut) completeFiles() error {
+func (f *fanOut) completeFiles() error {
 	for key, p := range f.partitions {
 		if err := f.drain(p); err != nil {
 			return err
@@ -180,17 +192,14 @@ func (f *FanOut) completeFiles() error {
 	return nil
 }
 
-// Files returns about the number of files that Flush would return.
-func (f *FanOut) Files() int { return len(f.files) + len(f.partitions) }
+func (f *fanOut) Files() int { return len(f.files) + len(f.partitions) }
 
-// Flush completes all files, and returns them.
-func (f *FanOut) Flush() ([]iceberg.DataFile, error) {
+func (f *fanOut) Flush() ([]iceberg.DataFile, error) {
 	err := f.completeFiles()
 	return f.files, err
 }
 
-// Abort discards the unfinished files. It does nothing after a successful Flush.
-func (f *FanOut) Abort() {
+func (f *fanOut) Abort() {
 	for _, p := range f.partitions {
 		if p.writer != nil {
 			p.writer.Abort()

@@ -18,19 +18,29 @@ import (
 const tailSize = 512 << 10
 
 // Reader reads a file that a Writer has written.
-type Reader struct {
+type Reader interface {
+	// VisitKeys calls visit with each value of a top-level binary column that is not null, until visit returns false.
+	// It reads no other column. The value is valid only during the call.
+	VisitKeys(column string, visit func(key []byte) bool) error
+	// CopyTo writes the rows to w, which must have the layout of the file. filter may be nil. CopyTo calls pace after
+	// every few rows, and stops if that fails.
+	CopyTo(w Writer, filter *Filter, pace func() error) error
+}
+
+// fileReader implements Reader.
+type fileReader struct {
 	url    string
 	window *window
 	file   *parquet.File
 }
 
 // Open reads the footer of a file. All later requests of the Reader also use ctx.
-func Open(ctx context.Context, dir table.Directory, f *table.File) (*Reader, error) {
+func Open(ctx context.Context, dir table.Directory, f *table.File) (Reader, error) {
 	key, err := dir.Key(f.URL)
 	if err != nil {
 		return nil, err
 	}
-	r := &Reader{url: f.URL, window: &window{ctx: ctx, store: dir.Store, key: key}}
+	r := &fileReader{url: f.URL, window: &window{ctx: ctx, store: dir.Store, key: key}}
 	if err = r.window.load(max(f.Size-tailSize, 0), f.Size); err == nil {
 		r.file, err = parquet.OpenFile(r.window, f.Size,
 			parquet.SkipMagicBytes(true), parquet.SkipPageIndex(true), parquet.SkipBloomFilters(true))
@@ -41,7 +51,7 @@ func Open(ctx context.Context, dir table.Directory, f *table.File) (*Reader, err
 	return r, r.describe(err)
 }
 
-func (r *Reader) describe(err error) error {
+func (r *fileReader) describe(err error) error {
 	if err != nil {
 		return fmt.Errorf("read %s: %w", r.url, err)
 	}
@@ -49,7 +59,7 @@ func (r *Reader) describe(err error) error {
 }
 
 // loadChunks reads consecutive column chunks with one request.
-func (r *Reader) loadChunks(chunks []format.ColumnChunk) error {
+func (r *fileReader) loadChunks(chunks []format.ColumnChunk) error {
 	start := func(c *format.ColumnMetaData) int64 {
 		if c.DictionaryPageOffset > 0 {
 			return c.DictionaryPageOffset
@@ -61,7 +71,7 @@ func (r *Reader) loadChunks(chunks []format.ColumnChunk) error {
 }
 
 // leafOf returns the position among the leaves of a top-level column.
-func (r *Reader) leafOf(name string) (int, error) {
+func (r *fileReader) leafOf(name string) (int, error) {
 	leaf, ok := r.file.Schema().Lookup(name)
 	if !ok {
 		return 0, r.describe(fmt.Errorf("it has no column %s", name))
@@ -69,9 +79,7 @@ func (r *Reader) leafOf(name string) (int, error) {
 	return leaf.ColumnIndex, nil
 }
 
-// VisitKeys calls visit with each value of a top-level binary column that is not null, until visit returns false. It
-// reads no other column. The value is valid only during the call.
-func (r *Reader) VisitKeys(column string, visit func(key []byte) bool) error {
+func (r *fileReader) VisitKeys(column string, visit func(key []byte) bool) error {
 	leaf, err := r.leafOf(column)
 	if err != nil {
 		return err
@@ -122,10 +130,8 @@ type Filter struct {
 	Keep   func(key []byte) bool
 }
 
-// CopyTo writes the rows to w, which must have the layout of the file. filter may be nil. CopyTo calls pace after every
-// few rows, and stops if that fails.
-func (r *Reader) CopyTo(w *Writer, filter *Filter, pace func() error) error {
-	if !slices.EqualFunc(r.file.Schema().Columns(), w.target.Layout.parquet.Columns(), slices.Equal) {
+func (r *fileReader) CopyTo(w Writer, filter *Filter, pace func() error) error {
+	if !slices.EqualFunc(r.file.Schema().Columns(), w.layout().parquet.Columns(), slices.Equal) {
 		return r.describe(errors.New("its columns differ from those of its schema"))
 	}
 	keep := func(parquet.Row) bool { return true }
@@ -139,7 +145,7 @@ func (r *Reader) CopyTo(w *Writer, filter *Filter, pace func() error) error {
 			return key.IsNull() || filter.Keep(key.ByteArray())
 		}
 	}
-	chunk := &Row{columns: make([][]parquet.Value, len(w.target.Layout.leaves))}
+	chunk := &Row{columns: make([][]parquet.Value, len(w.layout().leaves))}
 	write := func() error {
 		if err := w.write(chunk); err != nil {
 			return err
@@ -160,7 +166,9 @@ func (r *Reader) CopyTo(w *Writer, filter *Filter, pace func() error) error {
 // copyGroup adds the rows that pass keep to chunk, and calls write whenever that is full and at the end. It reads one
 // row at a time, because the compressed size says little about the memory of a row. A dropped row counts toward the
 // size of the chunk, because it shares its pages with the other rows.
-func (r *Reader) copyGroup(group parquet.RowGroup, keep func(parquet.Row) bool, chunk *Row, write func() error) error {
+func (r *fileReader) copyGroup(
+	group parquet.RowGroup, keep func(parquet.Row) bool, chunk *Row, write func() error,
+) error {
 	reader := group.Rows()
 	defer reader.Close()
 	rows := make([]parquet.Row, 1)

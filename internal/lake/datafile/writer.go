@@ -44,10 +44,22 @@ type Target struct {
 }
 
 // Writer writes the rows of one table partition to as many files as they need. It must be ended with Close or Abort.
-type Writer struct {
-	ctx    context.Context //nolint:containedctx // An upload continues between the calls.
-	target Target
-	files  []iceberg.DataFile
+type Writer interface {
+	// Close completes the last file, and returns all files. They are durable.
+	Close() ([]iceberg.DataFile, error)
+	// Abort discards the unfinished file. It does nothing after Close.
+	Abort()
+
+	layout() *Layout
+	write(chunk *Row) error
+}
+
+// fileWriter implements Writer.
+type fileWriter struct {
+	ctx     context.Context //nolint:containedctx // An upload continues between the calls.
+	target  Target
+	files   []iceberg.DataFile
+	options []parquet.WriterOption
 
 	// file and upload are nil between two files.
 	file   *parquet.GenericWriter[any]
@@ -77,10 +89,21 @@ func (r *stringRange) add(s []byte) {
 }
 
 // NewWriter returns a writer whose uploads use ctx. It creates no file unless it receives a row.
-func NewWriter(ctx context.Context, target Target) *Writer { return &Writer{ctx: ctx, target: target} }
+func NewWriter(ctx context.Context, target Target) Writer {
+	var byteColumns [][]string
+	for _, c := range target.Layout.leaves {
+		if c.hasBytes() {
+			byteColumns = append(byteColumns, c.path)
+		}
+	}
+	options := parquetfile.WriterOptions(target.Layout.parquet, new(parquetfile.FastSnappy), "lake", byteColumns)
+	return &fileWriter{ctx: ctx, target: target, options: options}
+}
+
+func (w *fileWriter) layout() *Layout { return w.target.Layout }
 
 // write moves the rows of chunk to the current file, and then ends the row group or the file if it is large enough.
-func (w *Writer) write(chunk *Row) error {
+func (w *fileWriter) write(chunk *Row) error {
 	defer chunk.reset()
 	if len(chunk.columns[0]) == 0 {
 		return nil
@@ -109,7 +132,7 @@ func (w *Writer) write(chunk *Row) error {
 }
 
 // measure adds the values of a leaf to w.groupData and w.ranges.
-func (w *Writer) measure(c *column, values []parquet.Value) {
+func (w *fileWriter) measure(c *column, values []parquet.Value) {
 	const elementSize = 8
 	if c.repetition > 0 {
 		w.groupData += elementSize * len(values)
@@ -126,7 +149,7 @@ func (w *Writer) measure(c *column, values []parquet.Value) {
 	}
 }
 
-func (w *Writer) endGroup() (err error) {
+func (w *fileWriter) endGroup() (err error) {
 	if w.group != nil {
 		_, err = w.group.Commit()
 		w.group = nil
@@ -134,26 +157,19 @@ func (w *Writer) endGroup() (err error) {
 	return err
 }
 
-func (w *Writer) beginFile() error {
+func (w *fileWriter) beginFile() error {
 	layout := w.target.Layout
 	w.url = w.target.Draft.NewFile(layout.SchemaID())
 	key, err := w.target.Dir.Key(w.url)
 	if err != nil {
 		return err
 	}
-	var byteColumns [][]string
-	for _, c := range layout.leaves {
-		if c.hasBytes() {
-			byteColumns = append(byteColumns, c.path)
-		}
-	}
-	options := parquetfile.WriterOptions(layout.parquet, new(parquetfile.FastSnappy), "lake", byteColumns)
 	w.upload = &upload{ctx: w.ctx, store: w.target.Dir.Store, key: key}
-	w.file, w.ranges = parquet.NewGenericWriter[any](w.upload, options...), make([]stringRange, len(layout.leaves))
+	w.file, w.ranges = parquet.NewGenericWriter[any](w.upload, w.options...), make([]stringRange, len(layout.leaves))
 	return nil
 }
 
-func (w *Writer) endFile() error {
+func (w *fileWriter) endFile() error {
 	err := w.endGroup()
 	if err == nil {
 		err = w.file.Close()
@@ -182,8 +198,7 @@ func (w *Writer) endFile() error {
 	return nil
 }
 
-// Close completes the last file, and returns all files. They are durable.
-func (w *Writer) Close() ([]iceberg.DataFile, error) {
+func (w *fileWriter) Close() ([]iceberg.DataFile, error) {
 	if w.file != nil {
 		if err := w.endFile(); err != nil {
 			return nil, err
@@ -192,8 +207,7 @@ func (w *Writer) Close() ([]iceberg.DataFile, error) {
 	return w.files, nil
 }
 
-// Abort discards the unfinished file. It does nothing after Close.
-func (w *Writer) Abort() {
+func (w *fileWriter) Abort() {
 	if w.file != nil {
 		_ = w.upload.finish(errors.New("the file was abandoned")) // The result is that same error.
 		w.file, w.upload, w.group = nil, nil, nil
@@ -213,7 +227,7 @@ func (c *column) hasBytes() bool {
 func (c *column) hasStatistics() bool { return c.repetition == 0 && c.ID <= maxStatisticsID }
 
 // addStatistics copies the counts and bounds of a file's columns to its manifest entry, so that queries can skip it.
-func (w *Writer) addStatistics(builder *iceberg.DataFileBuilder, groups []format.RowGroup) {
+func (w *fileWriter) addStatistics(builder *iceberg.DataFileBuilder, groups []format.RowGroup) {
 	values, nulls, lower, upper := map[int]int64{}, map[int]int64{}, map[int][]byte{}, map[int][]byte{}
 	for i, c := range w.target.Layout.leaves {
 		if !c.hasStatistics() {
@@ -232,7 +246,7 @@ func (w *Writer) addStatistics(builder *iceberg.DataFileBuilder, groups []format
 
 // bounds returns the least and the greatest value of a leaf. It returns false for types that Parquet and Iceberg
 // serialize or order differently.
-func (w *Writer) bounds(c *column, groups []format.RowGroup) (least, greatest []byte, ok bool) {
+func (w *fileWriter) bounds(c *column, groups []format.RowGroup) (least, greatest []byte, ok bool) {
 	var physical parquet.Type
 	switch c.Type.(type) {
 	case iceberg.Int32Type, iceberg.DateType:

@@ -17,8 +17,9 @@ const (
 )
 
 func (c *console) readFlow(ctx context.Context, id *service.Identity, previous *flow.Graph) (*flow.Graph, error) {
+	streams := streamsClient(id)
 	graph, err := flow.Gather(ctx, flow.Sources{
-		Streams: streamsClient(id),
+		Cluster: streams.Cluster, Plan: streams.Plan,
 		Connect: c.localService(id, service.Connect, c.host.Config.Connect.Enable),
 		SQL:     c.localService(id, service.SQL, c.host.Config.SQL.Enable),
 	}, time.Now())
