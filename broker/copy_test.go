@@ -153,8 +153,12 @@ func TestUnmarkedCopyThatWritesToTheStoreIsReported(t *testing.T) {
 		}
 		stopCopy := keepBeating(t, n, store)
 		time.Sleep(time.Minute)
-		if err := n.broker.tier.Health(); err == nil || !strings.Contains(err.Error(), "a second cluster") {
-			t.Errorf("got the error %v", err)
+		store.SetFaults(memstore.Faults{Latency: 200 * time.Millisecond})
+		for range 200 { // The error must also be reported while the broker is checking again.
+			if err := n.broker.tier.Health(); err == nil || !strings.Contains(err.Error(), "a second cluster") {
+				t.Fatalf("got the error %v", err)
+			}
+			time.Sleep(100 * time.Millisecond)
 		}
 		stopCopy()
 		time.Sleep(time.Minute)

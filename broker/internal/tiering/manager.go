@@ -112,6 +112,8 @@ type Manager struct {
 	tasks  sync.WaitGroup
 	owner  atomicptr.Of[ownership]
 	claim  claimState
+	// heartbeatErr holds the result of the last heartbeat. It is nil while this broker writes none.
+	heartbeatErr atomicptr.Of[error]
 	// busyUploaders is the number of uploads that hold a slot.
 	busyUploaders atomic.Int64
 	// reads is the number of reads that have returned remote records.

@@ -368,6 +368,9 @@ func (m *Manager) Health() error {
 	if o.failure != nil || m.settings().ReadOnly {
 		return o.failure
 	}
+	if last := atomicptr.Load(&m.heartbeatErr); o.err == nil && last != nil {
+		return *last
+	}
 	return o.err
 }
 
@@ -377,16 +380,13 @@ func (m *Manager) runOwnership() {
 	beat := heartbeat{process: kafka.NewUUID().String()}
 	for delay := time.Second; m.awaitOwnerCheck(delay); {
 		wasWritable := m.CheckWritable() == nil
-		err := m.ConfirmOwner(m.ctx)
-		if err == nil && m.IsLowestBroker() {
-			if err = m.writeHeartbeat(m.ctx, &beat); err != nil {
-				o := *atomicptr.Load(&m.owner)
-				o.failure = err
-				atomicptr.Store(&m.owner, &o)
-			}
+		if m.ConfirmOwner(m.ctx) == nil && m.IsLowestBroker() {
+			atomicptr.Store(&m.heartbeatErr, new(m.writeHeartbeat(m.ctx, &beat)))
 			m.checkPeriodically()
+		} else {
+			atomicptr.Store(&m.heartbeatErr, nil)
 		}
-		switch err = m.Health(); {
+		switch err := m.Health(); {
 		case m.ctx.Err() != nil, m.isRestoring():
 		case errors.Is(err, errTwin) && reported != err.Error():
 			reported = err.Error()
