@@ -145,6 +145,17 @@ func (c *Context) ClientWithoutHostCheck(host string) *tls.Config {
 	return c.client(host, func(*x509.Certificate) error { return nil })
 }
 
+// ClientVerifyingCA implements the TLS mode verify-ca of databases. It is ClientWithoutHostCheck if the context has a
+// trust store. Otherwise it checks the host name too, because anybody can get a certificate from the system's CAs.
+func (c *Context) ClientVerifyingCA(host string) *tls.Config {
+	if c.roots != nil {
+		return c.ClientWithoutHostCheck(host)
+	}
+	config := c.Client()
+	config.ServerName = host
+	return config
+}
+
 func (c *Context) client(host string, identify func(leaf *x509.Certificate) error) *tls.Config {
 	config := c.config()
 	config.ServerName = host

@@ -165,6 +165,7 @@ func TestHandshakeVerifiesCertificates(t *testing.T) {
 		"wrong IP address":                         {good, good.ClientForHost("10.0.0.2"), "not 10.0.0.2"},
 		"common name is ignored if there are SANs": {good, good.ClientForHost("node"), "not node"},
 		"any name":               {good, good.ClientWithoutHostCheck("other"), ""},
+		"only the CA":            {good, good.ClientVerifyingCA("other"), ""},
 		"any name, expired":      {expired, good.ClientWithoutHostCheck("host"), "expired"},
 		"any name, untrusted CA": {untrusted, good.ClientWithoutHostCheck("host"), "unknown authority"},
 		"client certificate used by a server": {
@@ -248,5 +249,12 @@ func TestRulesConvertCaseAsJavaDoes(t *testing.T) {
 		if got, err := all.apply(name); got != want {
 			t.Errorf("%s: got %q, %v; want %q", name, got, err, want)
 		}
+	}
+}
+
+func TestVerifyingOnlyTheCANeedsATrustStore(t *testing.T) {
+	withoutStore := must.Get(load())(t)
+	if c := withoutStore.ClientVerifyingCA("host"); c.InsecureSkipVerify || c.ServerName != "host" {
+		t.Error("the host name is not checked, although every CA of the system is trusted")
 	}
 }

@@ -93,6 +93,15 @@ func ClientWithoutHostCheck(config *connect.Config, prefix string) (*tls.Config,
 	return loaded.ClientWithoutHostCheck(""), nil
 }
 
+// ClientVerifyingCA is like Client, but skips the check of the host name if the settings name a trust store.
+func ClientVerifyingCA(config *connect.Config, prefix string) (*tls.Config, error) {
+	loaded, err := load(config, prefix, ClientSettings(""))
+	if err != nil {
+		return nil, err
+	}
+	return loaded.ClientVerifyingCA(""), nil
+}
+
 // TrustAll changes a result of Client so that it accepts any certificate.
 func TrustAll(config *tls.Config) { config.InsecureSkipVerify, config.VerifyConnection = true, nil }
 

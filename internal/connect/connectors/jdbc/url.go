@@ -159,7 +159,7 @@ func (m tlsMode) config(host string, files connect.Files, stores map[string]stri
 		return nil, fmt.Errorf("cannot load the certificates that the URL names: %w", err)
 	}
 	if m == tlsVerifyCA {
-		return loaded.ClientWithoutHostCheck(host), nil
+		return loaded.ClientVerifyingCA(host), nil
 	}
 	config := loaded.Client()
 	config.ServerName, config.InsecureSkipVerify = host, m != tlsVerifyFull

@@ -28,7 +28,7 @@ func newTLSConfig(settings *connect.Config) (*tls.Config, error) {
 	case "preferred", "required", "trust":
 		verifies = false
 	case "verify_ca", "verify-ca":
-		load = tlsconfig.ClientWithoutHostCheck
+		load = tlsconfig.ClientVerifyingCA
 	}
 	config, err := load(settings, "database.")
 	if err != nil {
