@@ -318,6 +318,76 @@ func TestShareGroupOfTheStandbyIsNotMovedBack(t *testing.T) {
 	}
 }
 
+func TestEqualOffsetOfTheSourceDoesNotMakeACopy(t *testing.T) {
+	source, standby := startPair(t)
+	source.Produce("a", "0", "1", "2", "3")
+	standby.mirror(source)
+	standby.awaitEnd("a", 4)
+	for _, s := range []*site{standby, source} {
+		s.commit("g", 4)
+		s.resetQueue(4)
+	}
+	standby.syncFully()
+	source.commit("g", 1)
+	source.resetQueue(1)
+	standby.awaitProblem("offsets of the group g are not copied")
+	standby.awaitProblem("offsets of the group q are not copied")
+	standby.awaitOffset("g", 4)
+	if got := standby.queueStart(); got != 4 {
+		t.Errorf("the share group starts at %d, want 4", got)
+	}
+}
+
+func TestShareGroupOfTheStandbyKeepsItsSettingsIfTheSourceOvertakesIt(t *testing.T) {
+	source, standby := startPair(t)
+	source.Produce("a", "0", "1", "2", "3")
+	standby.mirror(source)
+	standby.awaitEnd("a", 4)
+	standby.resetQueue(1)
+	standby.setForGroup("q", maxAgeKey, "7200000")
+	source.resetQueue(3)
+	must.Eventually(t, "the start offset is copied", func() bool { return standby.queueStart() == 3 })
+	standby.syncFully()
+	if got := standby.settingOfGroup("q", maxAgeKey); got != "7200000" {
+		t.Fatalf("the source has replaced the group's maximum age with %q", got)
+	}
+	standby.awaitProblem("keeps its settings")
+}
+
+func TestFailbackKeepsTheResetOfEachPartitionOfAShareGroup(t *testing.T) {
+	old, active := startPair(t)
+	old.CreateTopic("b", 2)
+	for i := range int32(8) {
+		record := &kgo.Record{Topic: "b", Partition: i % 2}
+		producer := old.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		must.OK(t, producer.ProduceSync(t.Context(), record).FirstErr())
+	}
+	reset := func(s *site, partition int32, at int64) {
+		must.Eventually(t, "the start offset moves", func() bool {
+			offsets := kadm.Offsets{"b": {partition: {Topic: "b", Partition: partition, At: at}}}
+			altered, err := s.kadm.AlterShareGroupOffsets(t.Context(), "q", offsets)
+			return err == nil && altered.Error() == nil
+		})
+	}
+	starts := func(s *site) [2]int64 {
+		queue := &client.Group{Group: "q", Type: client.ShareGroup}
+		offsets := client.FetchProgress(t.Context(), s.Client(), queue)["q"].Offsets["b"]
+		return [2]int64{offsets[0].At, offsets[1].At}
+	}
+	reset(old, 0, 2)
+	reset(old, 1, 2)
+	active.mirror(old)
+	must.Eventually(t, "the start offsets are copied", func() bool { return starts(active) == [2]int64{2, 2} })
+	active.failover()
+	reset(active, 0, 1)
+	reset(old, 1, 3)
+	old.follow(active)
+	old.promote()
+	if got, want := starts(old), [2]int64{1, 3}; got != want {
+		t.Errorf("the share group starts at %v, want %v", got, want)
+	}
+}
+
 func TestShareGroupThatRunsOnlyInTheStandbyIsNoProblem(t *testing.T) {
 	_, standby := startWithCopiedQueue(t)
 	check := func(when string) {

@@ -91,7 +91,7 @@ func shareProgressOf(g *kmsg.DescribeShareGroupOffsetsResponseGroup) Progress {
 				Err:    kerr.ErrorForCode(p.ErrorCode),
 			})
 			progress.shareLags[t.Topic][p.Partition] = p.Lag
-			if extension.Has(&t.UnknownTags, extension.MirroredOffsetTag) {
+			if extension.Has(&p.UnknownTags, extension.MirroredOffsetTag) {
 				progress.Copies.Add(t.Topic, p.Partition)
 			}
 		}

@@ -24,8 +24,8 @@ import (
 // ErrUsedLocally indicates that ImportMirrored has left out offsets because the group also consumes in this cluster.
 var ErrUsedLocally = errors.New("the group has also consumed in this cluster, and has other offsets here")
 
-// ErrRunsOnlyLocally indicates that a share group has kept its own offsets without a conflict, for example because the
-// source has only a copy of them. The group must keep its settings too. The error wraps ErrUsedLocally.
+// ErrRunsOnlyLocally indicates that the offsets of a share group have no conflict, but that the group must keep its
+// settings, because it belongs to this cluster. The error wraps ErrUsedLocally.
 var ErrRunsOnlyLocally = fmt.Errorf("%w, without a conflict", ErrUsedLocally)
 
 // ErrNoLongerMirrored indicates that ImportMirrored has left out the offsets of a topic, for example because its
@@ -65,8 +65,12 @@ func (s *Service) ImportMirrored(ctx context.Context, saved Saved) error {
 			}
 			return false
 		}
+		if isSame && e.isRecent() {
+			e.next.IsMirrored = false // Otherwise a reset in the source would move the group back.
+		}
 		// Write an unchanged offset again from time to time, so that most of its retention remains after a failover.
-		isFresh := e.old.IsMirrored && e.next.CommitTimestamp-e.old.CommitTimestamp < time.Hour.Milliseconds()
+		isFresh := e.old.IsMirrored == e.next.IsMirrored &&
+			e.next.CommitTimestamp-e.old.CommitTimestamp < time.Hour.Milliseconds()
 		return !isSame || !isFresh || e.old.Metadata != e.next.Metadata || e.old.LeaderEpoch != e.next.LeaderEpoch
 	})
 	if err != nil {
@@ -84,6 +88,11 @@ type offsetEdit struct {
 	isCopy, isLogStart bool
 }
 
+// isRecent reports whether the group has committed the local offset since the topic began to follow the source.
+func (e *offsetEdit) isRecent() bool {
+	return e.exists && !e.old.IsMirrored && e.old.CommitTimestamp >= e.topic.SinceMs
+}
+
 // weighLocalOffset decides between a local offset and a different one of the source.
 //
 // An offset that was committed before the topic began to follow the source is replaced, because the group has moved to
@@ -91,7 +100,7 @@ type offsetEdit struct {
 // is a failback that has discarded what the group may have written after the copy was made.
 func (e *offsetEdit) weighLocalOffset() (keeps, isConflict bool) {
 	isOwn := e.exists && !e.old.IsMirrored
-	isRecent, isAhead := isOwn && e.old.CommitTimestamp >= e.topic.SinceMs, isOwn && e.old.Offset > e.next.Offset
+	isRecent, isAhead := e.isRecent(), isOwn && e.old.Offset > e.next.Offset
 	if e.isCopy && (e.isInUse || isAhead && (isRecent || !e.topic.RewindsGroups)) {
 		return true, false
 	}
@@ -152,7 +161,7 @@ func (o SavedOffset) partition() common.Partition {
 // localShareGroup is what this cluster knows about a share group that a mirror is about to change.
 type localShareGroup struct {
 	image     *metadata.Image
-	origins   map[kafka.UUID]share.Origin
+	origins   map[common.Partition]share.Origin
 	isInUse   map[kafka.UUID]bool
 	summaries map[common.Partition]ShareSummary
 }
@@ -186,7 +195,7 @@ func (s *Service) readLocalShareGroup(ctx context.Context, saved Saved) (localSh
 // edit describes the change of a start offset like that of a committed offset, so that the same rules apply to both.
 func (g *localShareGroup) edit(o SavedOffset) offsetEdit {
 	summary, ok := g.summaries[o.partition()]
-	origin := g.origins[o.TopicID]
+	origin := g.origins[o.partition()]
 	e := offsetEdit{
 		old: offset.Committed{
 			Offset: kafka.Offset(summary.StartOffset), IsMirrored: origin.IsCopy, CommitTimestamp: origin.UsedAtMs,
@@ -205,23 +214,26 @@ func (g *localShareGroup) edit(o SavedOffset) offsetEdit {
 	return e
 }
 
-// hasUsedOtherTopic reports whether the group has used a topic that is not a key of imported, while that topic has been
-// following a source.
-func (g *localShareGroup) hasUsedOtherTopic(imported map[kafka.UUID]bool) bool {
-	for id, origin := range g.origins {
-		topic := g.image.TopicByID(id)
-		if _, isImported := imported[id]; isImported || topic == nil {
-			continue
-		}
-		if state := g.image.MirroredTopic(topic.Name); state.State.IsReadOnly() && origin.UsedAtMs >= state.SinceMs {
-			return true
+// hasRunAsStandby reports whether the group has used a topic of this cluster since that began to follow its source.
+func (g *localShareGroup) hasRunAsStandby() bool {
+	usedAtMs := map[kafka.UUID]int64{}
+	for p, origin := range g.origins {
+		usedAtMs[p.TopicID] = max(usedAtMs[p.TopicID], origin.UsedAtMs)
+	}
+	for id, at := range usedAtMs {
+		if topic := g.image.TopicByID(id); topic != nil {
+			if state := g.image.MirroredTopic(topic.Name); state.State.IsReadOnly() && at >= state.SinceMs {
+				return true
+			}
 		}
 	}
 	return false
 }
 
-// importShareOffsets sets the start offsets of a share group where they differ, and marks their topics as copies. If
-// the source has only a copy of the group's own offsets, the topic stays the group's own.
+// importShareOffsets sets the start offsets of a share group where they differ, and marks them as copies. If the source
+// has only a copy of the group's own offset, that offset stays the group's own.
+//
+// The group keeps its settings if it has run in this standby, or if it takes none of the source's offsets.
 func (s *Service) importShareOffsets(ctx context.Context, saved Saved) error {
 	if len(saved.Offsets) == 0 {
 		return nil
@@ -232,96 +244,84 @@ func (s *Service) importShareOffsets(ctx context.Context, saved Saved) error {
 	}
 	// The group's offsets may have been deleted, but its settings show that it belongs to this cluster.
 	hasOnlySettings := len(local.origins) == 0 && len(local.image.GroupConfig(saved.Group)) > 0
-	changed, isOwn := map[common.Partition]int64{}, map[kafka.UUID]bool{}
+	change := shareChange{offsets: map[common.Partition]int64{}}
 	var conflict error
+	hasCopies := false
 	for _, o := range saved.Offsets {
 		e := local.edit(o)
 		keepsLocal, isConflict := e.weighLocalOffset()
 		switch isSame := e.exists && e.old.Offset == o.Offset; {
 		case isSame:
-			keepsLocal = e.isInUse
+			keepsLocal = e.isInUse || e.isRecent()
 		case isConflict:
 			conflict = ErrUsedLocally
 		case !keepsLocal:
-			changed[o.partition()] = int64(o.Offset)
+			change.offsets[o.partition()] = int64(o.Offset)
 		}
-		isOriginal := e.isCopy && !e.old.IsMirrored && (e.exists || hasOnlySettings)
-		isOwn[o.TopicID] = isOwn[o.TopicID] || keepsLocal || isOriginal
-	}
-	newCopies, kept := map[kafka.UUID]bool{}, ErrRunsOnlyLocally
-	for id, own := range isOwn {
-		if !own {
-			kept = nil
+		if isOriginal := e.isCopy && !e.old.IsMirrored && (e.exists || hasOnlySettings); keepsLocal || isOriginal {
+			continue
 		}
-		if !own && !local.origins[id].IsCopy {
-			newCopies[id] = true
+		hasCopies = true
+		if !e.old.IsMirrored {
+			change.copies = append(change.copies, o.partition())
 		}
 	}
-	if local.hasUsedOtherTopic(isOwn) {
-		kept = ErrRunsOnlyLocally
+	isMirroring := func(state mirrortag.State) bool { return state == mirrortag.Mirroring }
+	switch hasSkipped, err := s.applyShareChange(ctx, saved.Group, change, isMirroring); {
+	case err != nil:
+		return err
+	case hasSkipped:
+		return ErrNoLongerMirrored
+	case conflict == nil && (!hasCopies || local.hasRunAsStandby()):
+		return ErrRunsOnlyLocally
 	}
-	return cmp.Or(s.storeShareCopies(ctx, saved.Group, changed, newCopies), conflict, kept)
+	return conflict
 }
 
-// storeShareCopies sets the changed start offsets, and marks the topics in newCopies as copies. It returns
-// ErrNoLongerMirrored if it has skipped a topic.
-func (s *Service) storeShareCopies(
-	ctx context.Context, id string, changed map[common.Partition]int64, newCopies map[kafka.UUID]bool,
-) error {
-	if len(changed) == 0 && len(newCopies) == 0 {
-		return nil
+// shareChange holds the start offsets that a mirror sets in a share group, and those that it marks as copies.
+type shareChange struct {
+	offsets map[common.Partition]int64
+	copies  []common.Partition
+}
+
+// applyShareChange makes the change in the topics whose state it accepts, and reports whether it has skipped others.
+// The error is ErrUsedLocally if an offset must change, but the group has members.
+func (s *Service) applyShareChange(
+	ctx context.Context, id string, c shareChange, accepts func(mirrortag.State) bool,
+) (hasSkipped bool, _ error) {
+	if len(c.offsets) == 0 && len(c.copies) == 0 {
+		return false, nil
 	}
-	var skipped error
-	err := changeMirroredShareState(ctx, s, id, func(g *share.Group, now now) (job *share.Job, err error) {
-		isSkipped := func(topicID kafka.UUID) bool {
-			topic := g.Env.Image.TopicByID(topicID)
-			if topic == nil || g.Env.Image.MirroredTopic(topic.Name).State == mirrortag.Mirroring {
-				return false
-			}
-			skipped = ErrNoLongerMirrored
-			return true
+	begin := func(g *share.Group, now now) (job *share.Job, err error) {
+		isSkipped := func(p common.Partition) bool {
+			topic := g.Env.Image.TopicByID(p.TopicID)
+			skips := topic != nil && !accepts(g.Env.Image.MirroredTopic(topic.Name).State)
+			hasSkipped = hasSkipped || skips
+			return skips
 		}
-		maps.DeleteFunc(changed, func(p common.Partition, _ int64) bool { return isSkipped(p.TopicID) })
-		maps.DeleteFunc(newCopies, func(topicID kafka.UUID, _ bool) bool { return isSkipped(topicID) })
-		if len(changed) > 0 {
-			job, err = g.AlterOffsets(now, changed)
+		maps.DeleteFunc(c.offsets, func(p common.Partition, _ int64) bool { return isSkipped(p) })
+		c.copies = slices.DeleteFunc(c.copies, isSkipped)
+		if len(c.offsets) > 0 {
+			job, err = g.AlterOffsets(now, c.offsets)
 		}
 		if err == nil {
-			g.MarkCopies(newCopies)
+			g.MarkCopies(c.copies)
 		}
 		return job, err
-	})
-	if err != nil {
-		return err
 	}
-	return skipped
+	outcome, err := changeShareState(ctx, s, kmsg.AlterShareGroupOffsets, id, begin)
+	if errors.Is(err, kerr.NonEmptyGroup) {
+		return false, ErrUsedLocally
+	} else if err != nil {
+		return false, err
+	}
+	return hasSkipped, outcome.Err()
 }
 
 // alterMirroredShareOffsets is like AlterShareOffsets, but skips the topics that have become writable.
 func (s *Service) alterMirroredShareOffsets(ctx context.Context, id string, offsets map[common.Partition]int64) error {
-	if len(offsets) == 0 {
-		return nil
-	}
-	return changeMirroredShareState(ctx, s, id, func(g *share.Group, now now) (*share.Job, error) {
-		maps.DeleteFunc(offsets, func(p common.Partition, _ int64) bool {
-			topic := g.Env.Image.TopicByID(p.TopicID)
-			return topic != nil && !g.Env.Image.MirroredTopic(topic.Name).State.IsReadOnly()
-		})
-		return g.AlterOffsets(now, offsets)
-	})
-}
-
-// changeMirroredShareState executes the job that begin returns. The error is ErrUsedLocally if the group has members.
-func changeMirroredShareState(
-	ctx context.Context, s *Service, id string, begin func(*share.Group, now) (*share.Job, error),
-) error {
-	outcome, err := changeShareState(ctx, s, kmsg.AlterShareGroupOffsets, id, begin)
-	if errors.Is(err, kerr.NonEmptyGroup) {
-		return ErrUsedLocally
-	} else if err != nil {
-		return err
-	}
-	return outcome.Err()
+	_, err := s.applyShareChange(ctx, id, shareChange{offsets: offsets}, mirrortag.State.IsReadOnly)
+	return err
 }
 
 // SaveOffsets returns the results of SaveCommits and SaveShareOffsets. After an error, they may be incomplete.

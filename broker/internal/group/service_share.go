@@ -98,7 +98,7 @@ func (s *Service) ShareGroupDescribe(ctx context.Context, ids []string) []kmsg.S
 // ID. Both are empty if the ID is not that of a share group.
 func (s *Service) SharePartitions(
 	ctx context.Context, id string,
-) (partitions common.Assignment, origins map[kafka.UUID]share.Origin, _ error) {
+) (partitions common.Assignment, origins map[common.Partition]share.Origin, _ error) {
 	errs := s.read(ctx, []kafka.TopicPartition{s.runtime.PartitionOf(id)}, func(_ int, shard *Shard) {
 		if g, err := find[*share.Group](shard, share.Kind, id); err == nil {
 			partitions, origins = g.Initialized(), g.Origins()

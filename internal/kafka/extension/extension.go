@@ -134,8 +134,9 @@ const MoveReasonTag = 20_030
 const UserCreatedTag = 20_111
 
 // MirroredOffsetTag marks offsets that a mirror has copied from another cluster. It is an empty tagged field of a
-// committed offset in __consumer_offsets and in an OffsetFetch response, and of a topic in a DescribeShareGroupOffsets
-// response for all topics. In the record ShareGroupStatePartitionMetadata, it holds the share.Origin of topics.
+// committed offset in __consumer_offsets and in an OffsetFetch response, and of a start offset in a
+// DescribeShareGroupOffsets response for all topics. In the record ShareGroupStatePartitionMetadata, it holds the
+// share.Origin of partitions.
 const MirroredOffsetTag = 20_181
 
 // ShareStateTag is a tagged field of the records in __share_group_state, and of the requests that read and write them.

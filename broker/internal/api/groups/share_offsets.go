@@ -43,7 +43,7 @@ func (h *Handlers) DescribeShareGroupOffsets(
 		seen[requested.GroupID] = true
 		g := kmsg.DescribeShareGroupOffsetsResponseGroup{GroupID: requested.GroupID}
 		err := h.authorizeShareGroup(rc, kmsg.ACLOperationDescribe, g.GroupID)
-		var origins map[kafka.UUID]share.Origin
+		var origins map[common.Partition]share.Origin
 		if err == nil && requested.Topics == nil {
 			var scope observed.Scope
 			var partitions common.Assignment
@@ -56,9 +56,11 @@ func (h *Handlers) DescribeShareGroupOffsets(
 		if err == nil {
 			g.Topics = h.shareOffsets(ctx, rc, &requested)
 		}
-		for i, t := range g.Topics {
-			if origins[t.TopicID].IsCopy {
-				g.Topics[i].UnknownTags.Set(extension.MirroredOffsetTag, nil)
+		for _, t := range g.Topics {
+			for i, p := range t.Partitions {
+				if origins[common.Partition{TopicID: t.TopicID, Index: p.Partition}].IsCopy {
+					t.Partitions[i].UnknownTags.Set(extension.MirroredOffsetTag, nil)
+				}
 			}
 		}
 		resp.Groups = append(resp.Groups, g)

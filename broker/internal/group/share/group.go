@@ -130,7 +130,7 @@ func (g *Group) Heartbeat(
 	}
 	job := g.initialize(now, uninitialized)
 	if subscribed {
-		g.markUsed(now, g.Members[id].Topics)
+		g.markSubscribed(now, g.Members[id].Topics)
 	}
 	g.SetTimer(common.SessionTimer, id, now, config.ShareSessionTimeout)
 
@@ -268,7 +268,7 @@ func (g *Group) Expire(now time.Time, key coordinator.TimerKey) {
 
 func (g *Group) remove(now time.Time, id string, event observed.Kind) {
 	m := g.Members[id]
-	g.markUsed(now, m.Topics)
+	g.markSubscribed(now, m.Topics)
 	g.WriteRemoval(id)
 	g.bumpEpoch()
 	g.SyncEpochIfEmpty()

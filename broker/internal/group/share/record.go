@@ -96,7 +96,7 @@ func (v *current) Code(c *flex.Codec) {
 type state struct {
 	Initializing, Initialized, Deleting []stateTopic
 	// Origins is a tagged field that Kafka does not have.
-	Origins []topicOrigin
+	Origins []originRun
 }
 
 type stateTopic struct {
