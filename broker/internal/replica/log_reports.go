@@ -6,6 +6,8 @@ import (
 
 	"moldau.dev/moldau/broker/internal/kraft/logreport"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -119,16 +121,21 @@ func (m *Manager) reportLog(r *Replica, p *metadata.Partition) {
 	default:
 		report.State = logreport.Readable
 	}
-	report.LogEndOffset = log.LogEndOffset()
-	for _, e := range log.Epochs() {
-		if e.StartOffset < report.LogEndOffset {
+	describeLog(&report.Report, log.LogEndOffset(), log.Epochs())
+	if m.reports.put(report) {
+		m.publishLogReport(report)
+	}
+}
+
+// describeLog adds the end of a log and its last epochs to a report.
+func describeLog(report *logreport.Report, end kafka.Offset, epochs []leaderepoch.Entry) {
+	report.LogEndOffset = end
+	for _, e := range epochs {
+		if e.StartOffset < end {
 			report.Epochs = append(report.Epochs, logreport.Epoch{LeaderEpoch: e.Epoch, StartOffset: e.StartOffset})
 		}
 	}
 	report.Epochs = slices.Clone(report.Epochs[max(len(report.Epochs)-logreport.MaxEpochs, 0):])
-	if m.reports.put(report) {
-		m.publishLogReport(report)
-	}
 }
 
 // reportOffline reports to the controller that a replica's log cannot be opened. A member of the eligible leader
@@ -142,10 +149,10 @@ func (m *Manager) reportOffline(tp kafka.TopicPartition, topicID kafka.UUID, p *
 		return
 	}
 	report.State = logreport.Offline
-	if dir, _ := p.Directory(m.options.NodeID); m.options.Logs.IsLost(tp, topicID, dir) {
+	dir, _ := p.Directory(m.options.NodeID)
+	if found := m.options.Logs.Locate(tp, topicID, dir); found.Presence != storage.Present {
 		report.State = logreport.Lost
-	} else if end, isDisplaced := m.findDisplacedLog(tp, topicID, p); isDisplaced {
-		report.State, report.LogEndOffset = logreport.Lost, end
+		describeLog(&report.Report, found.End, found.Epochs)
 	}
 	if m.reports.put(report) {
 		m.publishLogReport(report)

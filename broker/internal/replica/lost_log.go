@@ -18,6 +18,10 @@ import (
 // Differs from Kafka: a replica that has lost its log stays offline until two conditions hold. Another replica must be
 // the leader, and the controller must have removed this replica from the eligible leader replicas (ELR). In Kafka, the
 // replica may be elected as the last known leader. All other replicas then truncate their logs to match its empty log.
+//
+// Differs from Kafka: if a replica is found in another log directory, and the broker no longer has the former one, the
+// replica stays offline until another replica leads, or until an unclean election. Kafka may elect it, even if its log
+// is older than the records that it has acknowledged.
 func (m *Manager) openLog(
 	tp kafka.TopicPartition, topicID kafka.UUID, p *metadata.Partition, isNew bool,
 ) (*storage.Log, error) {
@@ -30,15 +34,16 @@ func (m *Manager) openLog(
 	canReplicate := p.Leader != self && p.Leader != kafka.NoNode && !slices.Contains(p.ELR, self)
 	isElectedWithoutLog := p.Leader == self && dir == kafka.UnassignedDirectory &&
 		p.LeaderRecoveryState == metadata.LeaderRecovering
-	switch _, isDisplaced := m.findDisplacedLog(tp, topicID, p); {
-	case isNew:
+	if isNew {
 		return logs.Create(tp, topicID, m.dirForNewReplica(tp, dir))
-	case isDisplaced && !canReplicate:
+	}
+	switch presence := logs.Locate(tp, topicID, dir).Presence; {
+	case presence == storage.Displaced && !canReplicate:
 		return nil, kafka.Errorf(kerr.KafkaStorageError, "the log of %v may be outdated, because it was last on a "+
 			"disk that is missing from log.dirs (directory.id=%v in its meta.properties), and no other replica is "+
 			"the leader: attach that disk or start the other replicas, or else accept the log with "+
 			"'moldau partitions elect %s --unclean'", tp, dir, tp.Topic)
-	case !hasOtherCopy || isElectedWithoutLog || !logs.IsLost(tp, topicID, dir):
+	case !hasOtherCopy || isElectedWithoutLog || presence != storage.Lost:
 		return logs.Resume(tp, topicID, dir)
 	case !canReplicate:
 		return nil, kafka.Errorf(kerr.KafkaStorageError, "the log of %v is missing from all log.dirs, and no other "+
@@ -48,25 +53,12 @@ func (m *Manager) openLog(
 	return logs.Resume(tp, topicID, kafka.UnassignedDirectory)
 }
 
-// findDisplacedLog reports whether this node has a log of the partition, but lacks the log directory in which its
-// replica last was. It also returns the log's end offset. The operator may have copied the log from that directory. But
-// the log may also be on an old disk that has returned, so it counts as lost.
-//
-// Differs from Kafka: if a replica is found in another log directory, and the broker no longer has the former one, the
-// replica stays offline until another replica leads, or until an unclean election is requested. Kafka may elect it,
-// even if its log is older than the records that it has acknowledged.
-func (m *Manager) findDisplacedLog(
-	tp kafka.TopicPartition, topicID kafka.UUID, p *metadata.Partition,
-) (end kafka.Offset, found bool) {
-	if dir, _ := p.Directory(m.options.NodeID); !m.options.Logs.LacksDir(dir) {
-		return 0, false
-	}
-	return m.options.Logs.FindLog(tp, topicID)
-}
-
 // reportOfflineAsLost reports each replica without a usable log to the controller as being in a lost log directory
 // (KIP-858). The other replicas can then elect a leader and commit records without it. It is called periodically while
 // such replicas exist.
+//
+// A replica keeps its assigned directory if that is offline or missing. The controller knows this from the broker's
+// registration, and only the directory's ID can later tell the right disk from an outdated one.
 func (m *Manager) reportOfflineAsLost(ctx context.Context) {
 	image, self := m.Image(), m.options.NodeID
 	lost := kmsg.AssignReplicasToDirsRequestDirectory{ID: kafka.LostDirectory}
@@ -75,12 +67,11 @@ func (m *Manager) reportOfflineAsLost(ctx context.Context) {
 		if p == nil || len(p.Replicas) == 1 || !isRequiredOrElectable(p, self) || len(lost.Topics) == maxAssignments {
 			continue
 		}
-		topicID := image.Topic(tp.Topic).ID
-		if _, isDisplaced := m.findDisplacedLog(tp, topicID, p); isDisplaced {
-			continue // The assigned directory is the only evidence that the log may be outdated.
+		if dir, _ := p.Directory(self); m.options.Logs.IsDirUnavailable(dir) {
+			continue
 		}
 		lost.Topics = append(lost.Topics, kmsg.AssignReplicasToDirsRequestDirectoryTopic{
-			TopicID:    topicID,
+			TopicID:    image.Topic(tp.Topic).ID,
 			Partitions: []kmsg.AssignReplicasToDirsRequestDirectoryTopicPartition{{Partition: tp.Partition}},
 		})
 	}

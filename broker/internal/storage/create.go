@@ -62,37 +62,55 @@ func (m *Manager) Resume(tp kafka.TopicPartition, topicID, dirID kafka.UUID) (*L
 	return m.create(tp, topicID, dirID)
 }
 
-// IsLost reports whether the partition's log, which was assigned to the log directory dirID, is known to be lost. That
-// is the case if the node no longer has that log directory. It is also the case if the partition directory is missing
-// although a checkpoint shows that it had records.
-func (m *Manager) IsLost(tp kafka.TopicPartition, topicID, dirID kafka.UUID) bool {
-	m.creating.Lock()
-	defer m.creating.Unlock()
-	_, here := m.Log(tp)
-	if _, isStray := m.findStray(tp, topicID); here || isStray || m.offlineCandidate(dirID) != nil {
-		return false
-	}
-	return dirID == kafka.LostDirectory || m.LacksDir(dirID) ||
-		slices.ContainsFunc(m.dirs, func(d *logDir) bool { return d.missingLogs[tp] > 0 })
+// Presence tells what has become of a log that this node has hosted.
+type Presence int8
+
+// These are the results of Locate.
+const (
+	// Present means that there is no sign of a loss. The log may be in an offline log directory, or may never have had
+	// records.
+	Present Presence = iota
+	// Displaced means that this node has a log of the partition, but lacks the log directory in which the log last was.
+	// The operator may have copied the log from that directory. But it may also be on an old disk that has returned.
+	Displaced
+	// Lost means that this node no longer has the log's directory. The log is also lost if its partition directory is
+	// missing although a checkpoint shows that it had records.
+	Lost
+)
+
+// Location is the result of Locate.
+type Location struct {
+	Presence Presence
+	// End and Epochs describe a displaced log. The epochs of a stray log are unknown.
+	End    kafka.Offset
+	Epochs []leaderepoch.Entry
 }
 
-// FindLog reports whether this node has a log or a restorable stray log of the partition, and returns its end offset.
-func (m *Manager) FindLog(tp kafka.TopicPartition, topicID kafka.UUID) (end kafka.Offset, found bool) {
+// Locate looks for the partition's log, which was last assigned to the log directory dirID.
+func (m *Manager) Locate(tp kafka.TopicPartition, topicID, dirID kafka.UUID) Location {
 	m.creating.Lock()
 	defer m.creating.Unlock()
-	if l, ok := m.Log(tp); ok && !l.isUnused() {
-		return l.LogEndOffset(), true
+	l, isOpen := m.Log(tp)
+	stray, isStray := m.findStray(tp, topicID)
+	lacksDir := !isReserved(dirID) && !slices.ContainsFunc(m.dirs, func(d *logDir) bool { return d.id == dirID })
+	isMissing := func(d *logDir) bool { return d.missingLogs[tp] > 0 }
+	switch {
+	case lacksDir && isOpen && (!isStray || !l.isUnused()):
+		return Location{Displaced, l.LogEndOffset(), l.Epochs()}
+	case lacksDir && isStray:
+		return Location{Presence: Displaced, End: stray.LogEndOffset}
+	case isOpen || isStray || m.offlineCandidate(dirID) != nil:
+		return Location{Presence: Present}
+	case lacksDir || dirID == kafka.LostDirectory || slices.ContainsFunc(m.dirs, isMissing):
+		return Location{Presence: Lost}
 	}
-	if s, ok := m.findStray(tp, topicID); ok {
-		return s.LogEndOffset, true
-	}
-	_, found = m.Log(tp)
-	return 0, found
+	return Location{Presence: Present}
 }
 
-// LacksDir reports whether dirID identifies a log directory that this node does not have, not even offline.
-func (m *Manager) LacksDir(dirID kafka.UUID) bool {
-	return !isReserved(dirID) && !slices.ContainsFunc(m.dirs, func(d *logDir) bool { return d.id == dirID })
+// IsDirUnavailable reports whether dirID identifies a log directory that is offline, or that this node does not have.
+func (m *Manager) IsDirUnavailable(dirID kafka.UUID) bool {
+	isOnline := func(d *logDir) bool { return d.id == dirID && d.err() == nil }
+	return !isReserved(dirID) && !slices.ContainsFunc(m.dirs, isOnline)
 }
 
 // offlineCandidate returns an offline log directory that may contain a log whose assigned directory ID is dirID. It

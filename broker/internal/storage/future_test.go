@@ -333,7 +333,7 @@ func TestMissingLogIsReportedAsDataLossUnlessPartitionWasDeleted(t *testing.T) {
 		must.OK(t, test.remove(m, fs, l))
 		after := mustOpen(t,
 			testOptions(fs.CrashClone(memfs.CrashOptions{KeepPercent: 100}), crashConfig(), "/a", "/b", "/c"))
-		if lost := after.IsLost(testPartition, movedTopic, kafka.UUID{}); lost != test.lost {
+		if lost := after.Locate(testPartition, movedTopic, kafka.UUID{}).Presence == Lost; lost != test.lost {
 			t.Errorf("%s: IsLost = %t", name, lost)
 		}
 		mustClose(t, after)

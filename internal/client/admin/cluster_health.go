@@ -143,6 +143,7 @@ func (h *ClusterHealth) Err() error {
 }
 
 const awaitedHint = "partitions are waiting for broker %s, which may have the only copy of some records;\n" +
+	"if it is up, its log shows why it cannot use them, for example because a disk is missing or was replaced;\n" +
 	"bring it or its disk back, or accept the loss of these records with 'moldau partitions elect --unclean'"
 
 // Problems returns a short description of each problem that the health check found, such as "2 partitions offline".

@@ -8,7 +8,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/broker/internal/kraft/logreport"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/protocol"
@@ -87,43 +86,16 @@ func (c *Core) electLeader(name string, id int32, electionType int8) (metadata.R
 	if electionType == electionUnclean {
 		needed = partition.Leader == kafka.NoNode
 		failed = kerr.EligibleLeadersNotAvailable
-		p.election = electUnclean
+		p.election, p.acceptsEmptyLog = electUnclean, true
 	}
 	if !needed {
 		return nil, kafka.Errorf(kerr.ElectionNotNeeded, "Leader election not needed for topic partition.")
-	}
-	if electionType == electionUnclean {
-		p.giveUpLostLog()
 	}
 	record := p.record()
 	if record == nil {
 		return nil, withDefaultMessage(failed)
 	}
 	return record, nil
-}
-
-// giveUpLostLog chooses a replica whose broker has reported that its log is lost, if no live replica has a usable log.
-// The partition would otherwise stay offline after the replacement of a disk. The replica starts with an empty log, or
-// with one that its broker has found on another disk. The longest such log is preferred.
-//
-// Differs from Kafka: a requested unclean election starts a partition again if its live brokers no longer have its log
-// directories. In Kafka, the election fails.
-func (p *partitionChange) giveUpLostLog() {
-	r := p.newRecovery()
-	var best *logreport.Report
-	var chosen kafka.NodeID
-	for _, id := range filter(p.replicas, p.isLive) {
-		switch report := r.report(id); {
-		case report == nil, report.IsOpen():
-			return
-		case report.State == logreport.Lost && (best == nil || report.LogEndOffset > best.LogEndOffset):
-			best, chosen = report, id
-		}
-	}
-	if best != nil {
-		p.directories[chosen], p.lastResort = kafka.UnassignedDirectory, chosen
-		p.isr, p.elr, p.uncleanShutdown = nil, nil, p.replicas // The election must count as unclean.
-	}
 }
 
 // withDefaultMessage returns an error whose message is the standard description of the code. Use it where Kafka sends

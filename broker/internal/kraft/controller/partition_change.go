@@ -41,6 +41,8 @@ type partitionChange struct {
 	uncleanShutdown []kafka.NodeID
 	// successor is the replica that the leader has asked to elect in its place, or kafka.NoNode.
 	successor kafka.NodeID
+	// acceptsEmptyLog is true if an operator has requested an unclean election.
+	acceptsEmptyLog bool
 	// lastResort is the replica that giveUpLostLog has chosen as the leader, or kafka.NoNode.
 	lastResort kafka.NodeID
 
@@ -105,6 +107,7 @@ func (p *partitionChange) canLead(id kafka.NodeID) bool {
 func (p *partitionChange) record() *metadata.PartitionChangeRecord {
 	r := metadata.NewPartitionChange(p.version.PartitionVersion(), p.id, p.topicID)
 	p.completeReassignment()
+	p.giveUpLostLog()
 	p.updateELR()
 	p.elect(r)
 	if r.Leader == metadata.LeaderUnchanged && !containsAll(p.replicas, p.partition.Replicas) {
@@ -221,6 +224,9 @@ func (p *partitionChange) electLeader() (leader kafka.NodeID, unclean bool) {
 	recovery, leader := p.newRecovery(), kafka.NoNode
 	switch {
 	case p.lastResort != kafka.NoNode:
+		p.core.log.Warn("Electing a replica whose disk is missing, so acknowledged records may be lost",
+			"partition", partitionName(p.topic, p.id), "leader", p.lastResort,
+			"end", recovery.report(p.lastResort).LogEndOffset)
 		return p.lastResort, true
 	case p.election == electUnclean:
 		leader = recovery.uncleanLeader()

@@ -153,6 +153,58 @@ func (r *recovery) uncleanLeader() kafka.NodeID {
 	return r.mostComplete(filter(r.replicas, r.canLead))
 }
 
+// giveUpLostLog elects a replica whose broker has reported that its log is lost. The partition would otherwise stay
+// offline after the replacement of a disk. The replica starts with a log that its broker has found on another disk, or
+// else with an empty log.
+//
+// Differs from Kafka: an unclean election can choose a replica whose broker no longer has its log directory. It starts
+// the partition with an empty log only on request. A partition also starts empty if all its replicas, of which there
+// are at least two, have lost their logs.
+func (p *partitionChange) giveUpLostLog() {
+	if p.partition.Leader != kafka.NoNode {
+		return
+	}
+	r := p.newRecovery()
+	chosen, isAllLost := r.bestLostLog()
+	if chosen == kafka.NoNode {
+		return
+	}
+	isAllowed := p.election == electUnclean
+	if r.report(chosen).LogEndOffset == 0 {
+		isAllowed = p.acceptsEmptyLog || isAllLost && len(p.replicas) > 1
+	}
+	if isAllowed {
+		p.directories[chosen], p.lastResort = kafka.UnassignedDirectory, chosen
+		p.isr, p.elr, p.uncleanShutdown = nil, nil, p.replicas // The election must count as unclean.
+	}
+}
+
+// bestLostLog returns the live replica with the most complete of the logs that count as lost. It returns kafka.NoNode
+// if a live replica has not reported yet, or if that log does not extend the best open log. isAllLost is true if every
+// replica is live and has lost its log.
+func (r *recovery) bestLostLog() (best kafka.NodeID, isAllLost bool) {
+	best, lost := kafka.NoNode, 0
+	for _, id := range filter(r.replicas, r.isLive) {
+		report := r.report(id)
+		if report == nil {
+			return kafka.NoNode, false
+		}
+		if report.State == logreport.Lost {
+			lost++
+			if best == kafka.NoNode || report.Compare(r.report(best)) > 0 {
+				best = id
+			}
+		}
+	}
+	if open := r.mostComplete(filter(r.replicas, r.isOpen)); best != kafka.NoNode && open != kafka.NoNode {
+		found, usable := r.report(best), r.report(open)
+		if !found.Contains(usable) || found.LogEndOffset == usable.LogEndOffset {
+			return kafka.NoNode, false
+		}
+	}
+	return best, lost == len(r.replicas)
+}
+
 // mostComplete returns the candidate replica with the most complete log, or kafka.NoNode if none has a log.
 //
 // The highest last leader epoch does not identify that replica. A leader can commit records that were written in an

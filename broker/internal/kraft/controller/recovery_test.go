@@ -187,6 +187,50 @@ func TestUncleanElectionChoosesAmongLostLogsIfNoLogIsUsable(t *testing.T) {
 	}
 }
 
+func TestUncleanElectionComparesDisplacedLogsWithOpenOnes(t *testing.T) {
+	for name, tt := range map[string]struct {
+		displaced logreport.Report
+		want      kafka.NodeID
+	}{
+		"it extends the open log":    {logOf(logreport.Lost, 200, 0, 0, 1, 150), 2},
+		"it equals the open log":     {logOf(logreport.Lost, 120, 0, 0), 1},
+		"it is longer, but diverges": {logOf(logreport.Lost, 200, 0, 0, 1, 50), 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			o := newOutage(t, 1)
+			o.crash(1, 2, 3)
+			o.restart(1, readable(120))
+			o.restart(2, tt.displaced)
+			o.expectLeader(kafka.NoNode)
+			o.operations()["elect-leaders"](`{"ElectionType": 1, "Topics": [{"Topic": "t", "Partitions": [0]}]}`)
+			o.expectLeader(tt.want)
+		})
+	}
+}
+
+func TestEnabledUncleanElectionAcceptsADisplacedLogButNoEmptyOne(t *testing.T) {
+	o := newOutage(t, 1)
+	o.operations()["incremental"](`{"Resources": [{"ResourceType": "TOPIC", "ResourceName": "t",
+		"Configs": [{"Name": "unclean.leader.election.enable", "Value": "true"}]}]}`)
+	o.crash(1, 2, 3)
+	o.restart(1, logOf(logreport.Lost, 0))
+	o.expectLeader(kafka.NoNode)
+	o.restart(2, logOf(logreport.Lost, 100))
+	o.expectLeader(2)
+}
+
+func TestPartitionStartsEmptyOnlyIfEveryReplicaHasLostItsLog(t *testing.T) {
+	for end, want := range map[kafka.Offset]kafka.NodeID{0: 1, 100: kafka.NoNode} {
+		o := newOutage(t, 1)
+		o.crash(1, 2, 3)
+		o.restart(1, logOf(logreport.Lost, 0))
+		o.restart(2, logOf(logreport.Lost, 0))
+		o.expectLeader(kafka.NoNode)
+		o.restart(3, logOf(logreport.Lost, end))
+		o.expectLeader(want)
+	}
+}
+
 func TestUncleanElectionChoosesLiveReplicaWithMostCompleteLog(t *testing.T) {
 	for operation, request := range map[string]string{
 		"elect-leaders": `{"ElectionType": 1, "Topics": [{"Topic": "t", "Partitions": [0]}]}`,

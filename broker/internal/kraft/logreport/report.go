@@ -59,8 +59,8 @@ type Report struct {
 	PartitionEpoch kafka.PartitionEpoch
 	State          State
 	// LogEndOffset and Epochs are set for a log that is open. Epochs holds the last MaxEpochs leader epochs that
-	// have records in the log, in rising order. It is empty if the log has no records. A Lost report has the
-	// LogEndOffset of a log that the broker has found on another disk, or 0.
+	// have records in the log, in rising order. It is empty if the log has no records. In a Lost report, they describe
+	// a log that the broker has found on another disk, if any.
 	LogEndOffset kafka.Offset
 	Epochs       []Epoch
 }

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"math"
 	"slices"
+	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -542,6 +543,9 @@ func (tc *testCluster) tryCreate() error {
 		a.Replicas = append(a.Replicas, id+1)
 	}
 	t.ReplicaAssignment = append(t.ReplicaAssignment, a)
+	t.Configs = []kmsg.CreateTopicsRequestTopicConfig{
+		{Name: "min.insync.replicas", Value: new(strconv.Itoa(int(tc.topic.MinInSyncReplicas)))},
+	}
 	req.Topics = append(req.Topics, t)
 	resp, err := tc.controller.do(func(c *controller.Core, now time.Time) controller.Result {
 		return c.CreateTopics(now, req)

@@ -107,6 +107,42 @@ func TestBrokerStillKnowsOfLostLogAfterRestart(t *testing.T) {
 	})
 }
 
+// Broker 3 was the last in-sync replica, so the election does not wait for the other brokers. Its old disk must not
+// count as that replica, even if the broker has run with an empty disk in between.
+func TestOutdatedDiskIsNotElectedAfterAnEmptyOne(t *testing.T) {
+	topic := topicConfig()
+	topic.MinInSyncReplicas = 1
+	inCluster(t, topic, func(t *testing.T, tc *testCluster) {
+		tc.produce(2)
+		tc.await("the replicas to converge", tc.converged)
+		first := tc.live()
+		first[2].stopAndExpire()
+		tc.start(3, nthDisk(t, 3, 2))
+		tc.produce(2)
+		tc.await("the replicas to converge", tc.converged)
+		want := tc.equalRecords()
+		for _, b := range tc.live() {
+			b.stopAndExpire()
+		}
+		tc.start(3, nthDisk(t, 3, 3))
+		time.Sleep(15 * time.Second)
+		tc.live()[0].stopAndExpire()
+		tc.start(3, first[2].disk)
+		time.Sleep(15 * time.Second)
+		if tc.leader() != nil {
+			tc.fatalf("the outdated log was elected")
+		}
+		tc.start(1, first[0].disk)
+		tc.start(2, first[1].disk)
+		time.Sleep(15 * time.Second)
+		tc.electUnclean()
+		tc.await("the replicas to converge", tc.converged)
+		if got := tc.equalRecords(); !bytes.Equal(got, want) {
+			t.Errorf("%d of %d bytes are left", len(got), len(want))
+		}
+	})
+}
+
 func (tc *testCluster) electUnclean() {
 	elect := kmsg.NewPtrElectLeadersRequest()
 	elect.ElectionType = 1 // Election type 1 is an unclean leader election.
