@@ -146,7 +146,7 @@ func (c *Context) ClientWithoutHostCheck(host string) *tls.Config {
 }
 
 // ClientVerifyingCA implements the TLS mode verify-ca of databases. It is ClientWithoutHostCheck if the context has a
-// trust store. Otherwise it checks the host name too, because anybody can get a certificate from the system's CAs.
+// trust store. Otherwise it checks the host name, because the system's CAs also certify an attacker's hosts.
 func (c *Context) ClientVerifyingCA(host string) *tls.Config {
 	if c.roots != nil {
 		return c.ClientWithoutHostCheck(host)
