@@ -94,8 +94,8 @@ func (s *Service) ShareGroupDescribe(ctx context.Context, ids []string) []kmsg.S
 		})
 }
 
-// SharePartitions returns the partitions for which a share group has state, and the origins of that state by topic
-// ID. Both are empty if the ID is not that of a share group.
+// SharePartitions returns the partitions for which a share group has state, and the origins of that state. Both are
+// empty if the ID is not that of a share group.
 func (s *Service) SharePartitions(
 	ctx context.Context, id string,
 ) (partitions common.Assignment, origins map[common.Partition]share.Origin, _ error) {
