@@ -150,7 +150,8 @@ func (m *Manager) reportOffline(tp kafka.TopicPartition, topicID kafka.UUID, p *
 	}
 	report.State = logreport.Offline
 	dir, _ := p.Directory(m.options.NodeID)
-	if found := m.options.Logs.Locate(tp, topicID, dir); found.Presence != storage.Present {
+	found := m.options.Logs.Locate(tp, topicID, dir)
+	if found.Presence == storage.Lost || found.Presence == storage.Displaced {
 		report.State = logreport.Lost
 		describeLog(&report.Report, found.End, found.Epochs)
 	}

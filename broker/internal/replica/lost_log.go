@@ -19,7 +19,7 @@ import (
 // the leader, and the controller must have removed this replica from the eligible leader replicas (ELR). In Kafka, the
 // replica may be elected as the last known leader. All other replicas then truncate their logs to match its empty log.
 //
-// Differs from Kafka: if a replica is found in another log directory, and the broker no longer has the former one, the
+// Differs from Kafka: if a replica is found in another log directory, and the former one is missing or has failed, the
 // replica stays offline until another replica leads, or until an unclean election. Kafka may elect it, even if its log
 // is older than the records that it has acknowledged.
 func (m *Manager) openLog(
@@ -38,13 +38,21 @@ func (m *Manager) openLog(
 		return logs.Create(tp, topicID, m.dirForNewReplica(tp, dir))
 	}
 	switch presence := logs.Locate(tp, topicID, dir).Presence; {
-	case presence == storage.Displaced && !canReplicate:
+	case presence == storage.Ambiguous && !canReplicate:
 		return nil, kafka.Errorf(kerr.KafkaStorageError, "the log of %v may be outdated, because it was last on a "+
-			"disk that is missing from log.dirs (directory.id=%v in its meta.properties), and no other replica is "+
-			"the leader: attach that disk or start the other replicas, or else accept the log with "+
+			"disk that has failed (directory.id=%v in its meta.properties), and no other replica is the leader: "+
+			"repair that disk, remove it from log.dirs, or start the other replicas", tp, dir)
+	case presence == storage.Displaced && !canReplicate:
+		return nil, kafka.Errorf(kerr.KafkaStorageError, "the log of %v may be outdated, because it was last on "+
+			"another disk (directory.id=%v in its meta.properties), and no other replica is the leader: restore "+
+			"that disk or start the other replicas, or else accept the log with "+
 			"'moldau partitions elect %s --unclean'", tp, dir, tp.Topic)
 	case !hasOtherCopy || isElectedWithoutLog || presence != storage.Lost:
-		return logs.Resume(tp, topicID, dir)
+		log, err := logs.Resume(tp, topicID, dir)
+		if err == nil && dir == kafka.LostDirectory && p.Leader == kafka.NoNode && log.IsLossless() {
+			err = log.UnmarkLossless() // The log may be an old copy, whose mark no longer holds.
+		}
+		return log, err
 	case !canReplicate:
 		return nil, kafka.Errorf(kerr.KafkaStorageError, "the log of %v is missing from all log.dirs, and no other "+
 			"replica is the leader, so it cannot be replicated: "+

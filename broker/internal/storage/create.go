@@ -70,9 +70,12 @@ const (
 	// Present means that there is no sign of a loss. The log may be in an offline log directory, or may never have had
 	// records.
 	Present Presence = iota
-	// Displaced means that this node has a log of the partition, but lacks the log directory in which the log last was.
-	// The operator may have copied the log from that directory. But it may also be on an old disk that has returned.
+	// Displaced means that this node has a log of the partition, but that it may be outdated. It is outside the log
+	// directory in which it last was, and that directory is missing or has checkpointed more records. The operator may
+	// have copied the log. But it may also be on an old disk that has returned.
 	Displaced
+	// Ambiguous is like Displaced, but the former log directory is offline, so it may still have the current log.
+	Ambiguous
 	// Lost means that this node no longer has the log's directory. The log is also lost if its partition directory is
 	// missing although a checkpoint shows that it had records.
 	Lost
@@ -92,10 +95,13 @@ func (m *Manager) Locate(tp kafka.TopicPartition, topicID, dirID kafka.UUID) Loc
 	defer m.creating.Unlock()
 	l, isOpen := m.Log(tp)
 	stray, isStray := m.findStray(tp, topicID)
-	lacksDir := !isReserved(dirID) && !slices.ContainsFunc(m.dirs, func(d *logDir) bool { return d.id == dirID })
+	i := slices.IndexFunc(m.dirs, func(d *logDir) bool { return d.id == dirID && !isReserved(dirID) })
+	lacksDir, isElsewhere := i < 0 && !isReserved(dirID), i >= 0 && isOpen && l.dir != m.dirs[i]
 	isMissing := func(d *logDir) bool { return d.missingLogs[tp] > 0 }
 	switch {
-	case lacksDir && isOpen && (!isStray || !l.isUnused()):
+	case isElsewhere && m.dirs[i].err() != nil:
+		return Location{Presence: Ambiguous}
+	case isElsewhere && m.dirs[i].missingLogs[tp] > l.LogEndOffset(), lacksDir && isOpen && (!isStray || !l.isUnused()):
 		return Location{Displaced, l.LogEndOffset(), l.Epochs()}
 	case lacksDir && isStray:
 		return Location{Presence: Displaced, End: stray.LogEndOffset}

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -334,11 +335,46 @@ func TestMissingLogIsReportedAsDataLossUnlessPartitionWasDeleted(t *testing.T) {
 		after := mustOpen(t,
 			testOptions(fs.CrashClone(memfs.CrashOptions{KeepPercent: 100}), crashConfig(), "/a", "/b", "/c"))
 		if lost := after.Locate(testPartition, movedTopic, kafka.UUID{}).Presence == Lost; lost != test.lost {
-			t.Errorf("%s: IsLost = %t", name, lost)
+			t.Errorf("%s: lost = %t", name, lost)
 		}
 		mustClose(t, after)
 		// Close may fail because the partition directory was removed.
 		_ = m.Close(t.Context(), checkpoint.NoBrokerEpoch)
+	}
+}
+
+func TestLogOutsideItsDirectoryIsPresentOnlyIfNothingSuggestsANewerOne(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		checkpoint string
+		want       Presence
+	}{
+		"it was moved by hand":             {"0\n1\n%s %d 1\n", Present},
+		"the former disk had more records": {"0\n1\n%s %d 2\n", Displaced},
+		"the former disk has failed":       {"", Ambiguous},
+	} {
+		t.Run(name, func(t *testing.T) {
+			fs := memfs.New()
+			m, l := openMoving(t, fs)
+			mustAppend(t, l, newBatch(1, 10, 1))
+			former, path := kafka.NewUUID(), l.Dir()
+			mustClose(t, m)
+			meta := checkpoint.MetaProperties{Version: 1, ClusterID: "cluster", DirectoryID: former}
+			must.OK(t, checkpoint.WriteMetaProperties(fs, "/a", meta, time.Now()))
+			must.OK(t, fs.Rename(path, "/b/"+testPartition.String()))
+			if tt.checkpoint != "" {
+				text := fmt.Appendf(nil, tt.checkpoint, testPartition.Topic, testPartition.Partition)
+				must.OK(t, vfs.WriteFileAtomic(fs, "/a/"+checkpoint.RecoveryPointFile, text))
+			}
+			m = mustOpen(t, testOptions(fs, crashConfig(), "/a", "/b", "/c"))
+			if tt.checkpoint == "" {
+				m.dirs[0].fail(errors.New("the disk has failed"))
+			}
+			if got := m.Locate(testPartition, movedTopic, former).Presence; got != tt.want {
+				t.Errorf("got %d, want %d", got, tt.want)
+			}
+			_ = m.Close(t.Context(), checkpoint.NoBrokerEpoch) // Close reports the failed disk.
+		})
 	}
 }
 

@@ -253,6 +253,9 @@ func (c *Core) assignDirectory(
 		return nil, kerr.NotLeaderForPartition
 	}
 	p := c.newPartitionChange(topic, id, partition)
+	if dir != kafka.LostDirectory {
+		p.distrustReappearedLog(b.ID)
+	}
 	p.directories[b.ID] = dir
 	if record := p.record(); record != nil {
 		return record, nil

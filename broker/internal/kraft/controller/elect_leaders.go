@@ -93,6 +93,10 @@ func (c *Core) electLeader(name string, id int32, electionType int8) (metadata.R
 	}
 	record := p.record()
 	if record == nil {
+		if id, ok := p.newRecovery().findOfflineLog(); ok && electionType == electionUnclean {
+			return nil, kafka.Errorf(failed, "Broker %d cannot open its log, which may have records. If its disk has "+
+				"failed, repair the disk or remove it from log.dirs, and restart the broker.", id)
+		}
 		return nil, withDefaultMessage(failed)
 	}
 	return record, nil

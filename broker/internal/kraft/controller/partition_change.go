@@ -163,9 +163,13 @@ func (p *partitionChange) updateELR() {
 	if !containsAll(p.replicas, union(p.partition.ISR, p.partition.RecoveryCandidates())) {
 		// A reassignment removes a replica that may be the only one to have synced some records. The replicas that left
 		// FormerISR because of that sync matter again, until the next leader has synced its log.
-		p.formerISR = union(p.formerISR,
-			without(p.outsideISR(p.partition.Replicas), union(p.elr, p.lastKnownELR)...))
+		p.recallDroppedReplicas()
 	}
+}
+
+// recallDroppedReplicas adds each replica that is in none of the lists to FormerISR, so that an election waits for it.
+func (p *partitionChange) recallDroppedReplicas() {
+	p.formerISR = union(p.formerISR, without(p.outsideISR(p.partition.Replicas), union(p.elr, p.lastKnownELR)...))
 }
 
 // outsideISR returns the brokers in list that are replicas of the partition but will not be in the ISR after the
@@ -224,9 +228,12 @@ func (p *partitionChange) electLeader() (leader kafka.NodeID, unclean bool) {
 	recovery, leader := p.newRecovery(), kafka.NoNode
 	switch {
 	case p.lastResort != kafka.NoNode:
-		p.core.log.Warn("Electing a replica whose disk is missing, so acknowledged records may be lost",
-			"partition", partitionName(p.topic, p.id), "leader", p.lastResort,
-			"end", recovery.report(p.lastResort).LogEndOffset)
+		log := p.core.log.With("partition", partitionName(p.topic, p.id), "leader", p.lastResort)
+		if end := recovery.report(p.lastResort).LogEndOffset; end > 0 {
+			log.Warn("Electing a replica whose log may be outdated", "end", end)
+		} else {
+			log.Warn("The partition starts with an empty log, because its running replicas have lost theirs")
+		}
 		return p.lastResort, true
 	case p.election == electUnclean:
 		leader = recovery.uncleanLeader()
@@ -237,6 +244,10 @@ func (p *partitionChange) electLeader() (leader kafka.NodeID, unclean bool) {
 		p.core.log.Info("Electing the most complete replica",
 			"partition", partitionName(p.topic, p.id), "leader", leader,
 			"logs", recovery.String(), "unclean", p.election == electUnclean)
+		if len(recovery.members) > 0 && !slices.ContainsFunc(recovery.members, recovery.hasLog) {
+			p.core.log.Warn("Acknowledged records may be lost, because no replica that had them all has a usable log",
+				"partition", partitionName(p.topic, p.id), "leader", leader, "brokers", recovery.members)
+		}
 	}
 	return leader, leader != kafka.NoNode
 }

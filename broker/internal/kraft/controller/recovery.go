@@ -22,10 +22,10 @@ import (
 //
 // In this file, "members" are the replicas in the first two lists. A replica is dropped from all three lists only after
 // a leader has flushed the records that the replica acknowledged. That leader then holds the records, and enters the
-// lists itself when it leaves the ISR. If a reassignment removes it, the dropped replicas return to the former ISR. So
-// if the controller waits for the replicas in all three lists and elects the most complete log, it keeps every
-// acknowledged record that survives on the disk of a listed replica. It need not wait if a member reports that it has
-// lost no records.
+// lists itself when it leaves the ISR. If a reassignment removes it, or if its lost log reappears, the dropped replicas
+// return to the former ISR. So if the controller waits for the replicas in all three lists and elects the most complete
+// log, it keeps every acknowledged record that survives on the disk of a listed replica. It need not wait if a member
+// reports that it has lost no records.
 //
 // A dropped replica is not awaited. If the only replica that has flushed a record is unregistered or loses its disk,
 // the record may be lost although a dropped replica still has it. Conversely, a reassignment returns all replicas
@@ -54,6 +54,8 @@ const (
 		"not have"
 	waitForLog  = "the broker's log is offline, and may have acknowledged records that the other replicas do not have"
 	waitForDisk = "the broker has lost its log, and no other replica is known to have had all acknowledged records"
+
+	waitForDecision = "the broker has more records than the other replicas, but on another disk than before"
 )
 
 // awaitedBroker holds a broker that the election for a leaderless partition is waiting for, and the reason.
@@ -88,11 +90,23 @@ func (r *recovery) isOpen(id kafka.NodeID) bool {
 	return report != nil && report.IsOpen()
 }
 
+// findOfflineLog returns a live replica that has reported that its log cannot be opened.
+func (r *recovery) findOfflineLog() (kafka.NodeID, bool) {
+	for _, id := range r.replicas {
+		if report := r.report(id); report != nil && report.State == logreport.Offline {
+			return id, true
+		}
+	}
+	return kafka.NoNode, false
+}
+
 // cannotReport reports whether replica id is electable, but no report of its log end offset can be expected. That is
 // the case if it is the only replica, or if its broker does not support such reports, like an Apache Kafka broker.
 func (r *recovery) cannotReport(id kafka.NodeID) bool {
 	return r.canLead(id) && (len(r.replicas) == 1 || r.core.omitsLogReports(id))
 }
+
+func (r *recovery) hasLog(id kafka.NodeID) bool { return r.isOpen(id) || r.cannotReport(id) }
 
 // isPending reports whether the controller is still waiting for a live replica to report the state of its log.
 func (r *recovery) isPending(id kafka.NodeID) bool {
@@ -130,8 +144,7 @@ func (r *recovery) safeLeader() (kafka.NodeID, []awaitedBroker) {
 	if len(waits) > 0 {
 		return kafka.NoNode, waits
 	}
-	hasLog := func(id kafka.NodeID) bool { return r.isOpen(id) || r.cannotReport(id) }
-	if !slices.ContainsFunc(union(members, r.formerISR), hasLog) {
+	if !slices.ContainsFunc(union(members, r.formerISR), r.hasLog) {
 		for _, id := range members {
 			waits = append(waits, awaitedBroker{id, waitForDisk})
 		}
@@ -140,6 +153,11 @@ func (r *recovery) safeLeader() (kafka.NodeID, []awaitedBroker) {
 	leader := r.mostComplete(r.replicas)
 	if !r.canLead(leader) {
 		return kafka.NoNode, []awaitedBroker{{leader, waitForLog}}
+	}
+	for _, id := range union(members, r.formerISR) {
+		if !complete && r.isOpen(leader) && r.hasDisplacedExtension(id, leader) {
+			return kafka.NoNode, []awaitedBroker{{id, waitForDecision}}
+		}
 	}
 	return leader, nil
 }
@@ -151,6 +169,15 @@ func (r *recovery) uncleanLeader() kafka.NodeID {
 		return kafka.NoNode
 	}
 	return r.mostComplete(filter(r.replicas, r.canLead))
+}
+
+// distrustReappearedLog is called when a broker shows that it has a log, by a report or by assigning its directory. If
+// the broker had lost that log, it may now have an old copy, so the election must compare it with all other logs.
+func (p *partitionChange) distrustReappearedLog(id kafka.NodeID) {
+	if p.partition.Leader == kafka.NoNode && p.directories[id] == kafka.LostDirectory &&
+		slices.Contains(p.partition.RecoveryCandidates(), id) {
+		p.recallDroppedReplicas()
+	}
 }
 
 // giveUpLostLog elects a replica whose broker has reported that its log is lost. The partition would otherwise stay
@@ -196,13 +223,19 @@ func (r *recovery) bestLostLog() (best kafka.NodeID, isAllLost bool) {
 			}
 		}
 	}
-	if open := r.mostComplete(filter(r.replicas, r.isOpen)); best != kafka.NoNode && open != kafka.NoNode {
-		found, usable := r.report(best), r.report(open)
-		if !found.Contains(usable) || found.LogEndOffset == usable.LogEndOffset {
-			return kafka.NoNode, false
-		}
+	open := r.mostComplete(filter(r.replicas, r.isOpen))
+	if open != kafka.NoNode && !r.hasDisplacedExtension(best, open) {
+		return kafka.NoNode, false
 	}
 	return best, lost == len(r.replicas)
+}
+
+// hasDisplacedExtension reports whether a replica has found a log on another disk that has all records of the replica
+// open, and more.
+func (r *recovery) hasDisplacedExtension(id, open kafka.NodeID) bool {
+	found, usable := r.report(id), r.report(open)
+	return found != nil && found.State == logreport.Lost && found.Contains(usable) &&
+		found.LogEndOffset > usable.LogEndOffset
 }
 
 // mostComplete returns the candidate replica with the most complete log, or kafka.NoNode if none has a log.
@@ -313,6 +346,8 @@ func (c *Core) applyLogReports(now time.Time, id kafka.NodeID, batch logreport.B
 			p.formerISR = nil
 		} else if report.State == logreport.Lost {
 			p.uncleanShutdown = []kafka.NodeID{id}
+		} else if report.IsOpen() {
+			p.distrustReappearedLog(id)
 		}
 		if r := p.record(); r != nil {
 			records = append(records, r)

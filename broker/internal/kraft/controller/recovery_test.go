@@ -208,6 +208,33 @@ func TestUncleanElectionComparesDisplacedLogsWithOpenOnes(t *testing.T) {
 	}
 }
 
+func TestCleanElectionDoesNotDiscardALongerLogOnAnotherDisk(t *testing.T) {
+	for end, want := range map[kafka.Offset]kafka.NodeID{100: 2, 200: kafka.NoNode} {
+		o := newOutage(t, 2)
+		o.crash(1, 2, 3)
+		o.restart(3, logOf(logreport.Lost, end, 0, 0))
+		o.restart(1, readable(90))
+		o.restart(2, readable(100))
+		o.expectLeader(want)
+	}
+}
+
+func TestElectionWarnsIfEveryCompleteReplicaHasLostItsLog(t *testing.T) {
+	for state, want := range map[logreport.State]bool{logreport.Lost: true, logreport.Readable: false} {
+		o := newOutage(t, 1)
+		var lines bytes.Buffer
+		o.core.log = slog.New(slog.NewTextHandler(&lines, nil))
+		o.crash(1, 2, 3)
+		o.restart(3, logOf(state, 0))
+		o.restart(1, readable(100))
+		o.restart(2, readable(90))
+		o.expectLeader(1)
+		if strings.Contains(lines.String(), "Acknowledged records may be lost") != want {
+			t.Errorf("with the state %d, the controller logs %s", state, &lines)
+		}
+	}
+}
+
 func TestEnabledUncleanElectionAcceptsADisplacedLogButNoEmptyOne(t *testing.T) {
 	o := newOutage(t, 1)
 	o.operations()["incremental"](`{"Resources": [{"ResourceType": "TOPIC", "ResourceName": "t",
@@ -217,6 +244,16 @@ func TestEnabledUncleanElectionAcceptsADisplacedLogButNoEmptyOne(t *testing.T) {
 	o.expectLeader(kafka.NoNode)
 	o.restart(2, logOf(logreport.Lost, 100))
 	o.expectLeader(2)
+}
+
+func TestUncleanElectionNamesTheBrokerWhoseDiskHasFailed(t *testing.T) {
+	o := newOutage(t, 1)
+	o.crash(1, 2, 3)
+	o.restart(2, logOf(logreport.Offline, 0))
+	_, err := o.core.electLeader("t", 0, electionUnclean)
+	if err == nil || !strings.Contains(err.Error(), "Broker 2 cannot open its log") {
+		t.Errorf("got the error %v", err)
+	}
 }
 
 func TestPartitionStartsEmptyOnlyIfEveryReplicaHasLostItsLog(t *testing.T) {

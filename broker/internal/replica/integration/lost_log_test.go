@@ -3,6 +3,8 @@ package integration
 import (
 	"bytes"
 	"errors"
+	"fmt"
+	"math"
 	"testing"
 	"time"
 
@@ -14,6 +16,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -107,40 +110,56 @@ func TestBrokerStillKnowsOfLostLogAfterRestart(t *testing.T) {
 	})
 }
 
-// Broker 3 was the last in-sync replica, so the election does not wait for the other brokers. Its old disk must not
-// count as that replica, even if the broker has run with an empty disk in between.
-func TestOutdatedDiskIsNotElectedAfterAnEmptyOne(t *testing.T) {
-	topic := topicConfig()
-	topic.MinInSyncReplicas = 1
-	inCluster(t, topic, func(t *testing.T, tc *testCluster) {
-		tc.produce(2)
-		tc.await("the replicas to converge", tc.converged)
-		first := tc.live()
-		first[2].stopAndExpire()
-		tc.start(3, nthDisk(t, 3, 2))
-		tc.produce(2)
-		tc.await("the replicas to converge", tc.converged)
-		want := tc.equalRecords()
-		for _, b := range tc.live() {
-			b.stopAndExpire()
+// Broker 3 was the last in-sync replica, so the election does not wait for the other brokers. An old copy of its log
+// must not count as that replica, even if the broker has run without any log in between.
+func TestOutdatedLogIsNotElectedAfterALoss(t *testing.T) {
+	for name, lose := range map[string]func(*testing.T, *broker) *memfs.FS{
+		"disk replaced": func(t *testing.T, b *broker) *memfs.FS { return nthDisk(t, b.id, 3) },
+		"directory removed": func(t *testing.T, b *broker) *memfs.FS {
+			must.OK(t, b.disk.RemoveAll("/data/"+events.String()))
+			return b.disk
+		},
+	} {
+		for _, flushMessages := range []int64{1, math.MaxInt64} {
+			t.Run(fmt.Sprint(name, ", flush.messages=", flushMessages), func(t *testing.T) {
+				topic := topicConfig()
+				topic.MinInSyncReplicas, topic.FlushMessages = 1, flushMessages
+				inCluster(t, topic, func(t *testing.T, tc *testCluster) {
+					tc.checkOutdatedLogIsNotElected(func(b *broker) *memfs.FS { return lose(t, b) })
+				})
+			})
 		}
-		tc.start(3, nthDisk(t, 3, 3))
-		time.Sleep(15 * time.Second)
-		tc.live()[0].stopAndExpire()
-		tc.start(3, first[2].disk)
-		time.Sleep(15 * time.Second)
-		if tc.leader() != nil {
-			tc.fatalf("the outdated log was elected")
-		}
-		tc.start(1, first[0].disk)
-		tc.start(2, first[1].disk)
-		time.Sleep(15 * time.Second)
-		tc.electUnclean()
-		tc.await("the replicas to converge", tc.converged)
-		if got := tc.equalRecords(); !bytes.Equal(got, want) {
-			t.Errorf("%d of %d bytes are left", len(got), len(want))
-		}
-	})
+	}
+}
+
+func (tc *testCluster) checkOutdatedLogIsNotElected(lose func(*broker) *memfs.FS) {
+	tc.produce(2)
+	tc.await("the replicas to converge", tc.converged)
+	old := tc.live()[2]
+	old.stopAndExpire()
+	tc.start(3, nthDisk(tc.t, 3, 2))
+	tc.produce(2)
+	tc.await("the replicas to converge", tc.converged)
+	want, last := tc.equalRecords(), tc.live()
+	for _, b := range last {
+		b.stopAndExpire()
+	}
+	tc.start(3, lose(last[2]))
+	time.Sleep(15 * time.Second)
+	tc.live()[0].stopAndExpire()
+	tc.start(3, old.disk)
+	tc.start(1, last[0].disk)
+	time.Sleep(15 * time.Second)
+	if tc.leader() != nil {
+		tc.fatalf("a leader was elected without broker 2, which has stayed in sync for longer than broker 1")
+	}
+	tc.start(2, last[1].disk)
+	time.Sleep(15 * time.Second)
+	tc.electUnclean()
+	tc.await("the replicas to converge", tc.converged)
+	if got := tc.equalRecords(); !bytes.Equal(got, want) {
+		tc.t.Errorf("%d of %d bytes are left", len(got), len(want))
+	}
 }
 
 func (tc *testCluster) electUnclean() {

@@ -169,6 +169,12 @@ func (b *broker) isMisplaced(p *metadata.Partition) bool {
 	return isReplica && dir != b.directoryID
 }
 
+// isElectedWithoutLog reports whether an unclean election has chosen the broker, although it has lost its log.
+func (b *broker) isElectedWithoutLog(p *metadata.Partition) bool {
+	dir, _ := p.Directory(b.id)
+	return p.Leader == b.id && dir == kafka.UnassignedDirectory && p.LeaderRecoveryState == metadata.LeaderRecovering
+}
+
 // assignDirectory sends AssignReplicasToDirs to tell the controller that the partition's log has been re-created on the
 // broker's replacement disk.
 func (b *broker) assignDirectory(tp kafka.TopicPartition) {
@@ -216,7 +222,8 @@ func (b *broker) apply() {
 		switch {
 		case p == nil || !p.HasReplica(b.id):
 			b.dropReplica(i)
-		case b.logs[i] == nil && b.isMisplaced(p) && (p.Leader == kafka.NoNode || p.Leader == b.id):
+		case b.logs[i] == nil && b.isMisplaced(p) && (p.Leader == kafka.NoNode || p.Leader == b.id) &&
+			!b.isElectedWithoutLog(p):
 			// A broker re-creates a lost log only once another broker leads the partition. It can then copy the data
 			// from that leader.
 		default:
