@@ -51,8 +51,8 @@ func TestValidateMatchesJSONSchemaLibrary(t *testing.T) {
 	}
 	for range testtier.Pick(200, 1000) {
 		text, compiler := generateJSONSchema(r, 3), jsonschema.NewCompiler()
-		compiler.AddResource("s.json", decode(text))
-		ours, theirs := parse(t, JSON, text), compiler.MustCompile("s.json")
+		compiler.AddResource("urn:test:schema", decode(text))
+		ours, theirs := parse(t, JSON, text), compiler.MustCompile("urn:test:schema")
 		for range 20 {
 			document := generateDocument(r)
 			got, want := ours.Validate([]byte(document)), theirs.Validate(decode(document))

@@ -37,8 +37,8 @@ func TestEveryTypeIsDecoded(t *testing.T) {
 			compiler := jsonschema.NewCompiler()
 			compiler.AssertFormat()
 			compiler.AssertContent()
-			compiler.AddResource("s.json", must.Get(jsonschema.UnmarshalJSON(strings.NewReader(text)))(t))
-			library := compiler.MustCompile("s.json")
+			compiler.AddResource("urn:test:schema", must.Get(jsonschema.UnmarshalJSON(strings.NewReader(text)))(t))
+			library := compiler.MustCompile("urn:test:schema")
 			for i, value := range sample.Values {
 				document := []byte(sample.Encoded[i])
 				got, err := c.Decode(document)
