@@ -37,12 +37,13 @@ func (m *Manager) openLog(
 	if isNew {
 		return logs.Create(tp, topicID, m.dirForNewReplica(tp, dir))
 	}
+	mayHaveNewerLog := hasOtherCopy || logs.IsDirUnavailable(dir)
 	switch presence := logs.Locate(tp, topicID, dir).Presence; {
 	case presence == storage.Ambiguous && !canReplicate:
 		return nil, kafka.Errorf(kerr.KafkaStorageError, "the log of %v may be outdated, because it was last on a "+
 			"disk that has failed (directory.id=%v in its meta.properties), and no other replica is the leader: "+
 			"repair that disk, remove it from log.dirs, or start the other replicas", tp, dir)
-	case presence == storage.Displaced && !canReplicate:
+	case presence == storage.Displaced && !canReplicate && mayHaveNewerLog:
 		return nil, kafka.Errorf(kerr.KafkaStorageError, "the log of %v may be outdated, because it was last on "+
 			"another disk (directory.id=%v in its meta.properties), and no other replica is the leader: restore "+
 			"that disk or start the other replicas, or else accept the log with "+

@@ -48,18 +48,37 @@ func (m *Manager) Resume(tp kafka.TopicPartition, topicID, dirID kafka.UUID) (*L
 				"the log of %v may be in log directory %s, which is offline", tp, d.path)
 		}
 	}
-	if l, err := m.findOrRestoreLog(tp, topicID); l != nil || err != nil {
-		return l, err
+	l, err := m.findOrRestoreLog(tp, topicID)
+	if err != nil {
+		return nil, err
 	}
-	for _, d := range m.dirs {
-		if end := d.missingLogs[tp]; end > 0 {
-			delete(d.missingLogs, tp)
-			m.env.logger.Error(
-				"The directory of a partition that had records is missing. The partition starts with an empty log.",
-				"partition", tp.String(), "dir", d.path, "offset", int64(end))
-		}
+	m.reportMissingRecords(tp, l)
+	if l != nil {
+		return l, nil
 	}
 	return m.create(tp, topicID, dirID)
+}
+
+// reportMissingRecords logs an error, once, if a missing directory of the partition had more records than l. l is nil
+// if the partition has no log. The caller must hold m.creating.
+func (m *Manager) reportMissingRecords(tp kafka.TopicPartition, l *Log) {
+	var end kafka.Offset
+	if l != nil {
+		end = l.LogEndOffset()
+	}
+	for _, d := range m.dirs {
+		if missing := d.missingLogs[tp]; missing > end {
+			delete(d.missingLogs, tp)
+			log := m.env.logger.With("partition", tp.String(), "dir", d.path, "offset", int64(missing))
+			if end == 0 {
+				log.Error("The directory of a partition that had records is missing. " +
+					"The partition starts with an empty log.")
+			} else {
+				log.Error("The directory of a partition that had records is missing. "+
+					"The partition starts with a shorter log from another disk.", "logEndOffset", int64(end))
+			}
+		}
+	}
 }
 
 // Presence tells what has become of a log that this node has hosted.
@@ -74,7 +93,8 @@ const (
 	// directory in which it last was, and that directory is missing or has checkpointed more records. The operator may
 	// have copied the log. But it may also be on an old disk that has returned.
 	Displaced
-	// Ambiguous is like Displaced, but the former log directory is offline, so it may still have the current log.
+	// Ambiguous is like Displaced, but a log directory that may be the former one is offline. It may still have the
+	// current log.
 	Ambiguous
 	// Lost means that this node no longer has the log's directory. The log is also lost if its partition directory is
 	// missing although a checkpoint shows that it had records.
@@ -97,9 +117,10 @@ func (m *Manager) Locate(tp kafka.TopicPartition, topicID, dirID kafka.UUID) Loc
 	stray, isStray := m.findStray(tp, topicID)
 	i := slices.IndexFunc(m.dirs, func(d *logDir) bool { return d.id == dirID && !isReserved(dirID) })
 	lacksDir, isElsewhere := i < 0 && !isReserved(dirID), i >= 0 && isOpen && l.dir != m.dirs[i]
+	hasCopy := isElsewhere || lacksDir && (isOpen || isStray)
 	isMissing := func(d *logDir) bool { return d.missingLogs[tp] > 0 }
 	switch {
-	case isElsewhere && m.dirs[i].err() != nil:
+	case hasCopy && m.offlineCandidate(dirID) != nil:
 		return Location{Presence: Ambiguous}
 	case isElsewhere && m.dirs[i].missingLogs[tp] > l.LogEndOffset(), lacksDir && isOpen && (!isStray || !l.isUnused()):
 		return Location{Displaced, l.LogEndOffset(), l.Epochs()}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -346,12 +347,14 @@ func TestMissingLogIsReportedAsDataLossUnlessPartitionWasDeleted(t *testing.T) {
 func TestLogOutsideItsDirectoryIsPresentOnlyIfNothingSuggestsANewerOne(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
-		checkpoint string
-		want       Presence
+		checkpoint   string
+		isUnreadable bool
+		want         Presence
 	}{
-		"it was moved by hand":             {"0\n1\n%s %d 1\n", Present},
-		"the former disk had more records": {"0\n1\n%s %d 2\n", Displaced},
-		"the former disk has failed":       {"", Ambiguous},
+		"it was moved by hand":             {"0\n1\n%s %d 1\n", false, Present},
+		"the former disk had more records": {"0\n1\n%s %d 2\n", false, Displaced},
+		"the former disk has failed":       {"", false, Ambiguous},
+		"a failed disk has an unknown ID":  {"", true, Ambiguous},
 	} {
 		t.Run(name, func(t *testing.T) {
 			fs := memfs.New()
@@ -360,20 +363,29 @@ func TestLogOutsideItsDirectoryIsPresentOnlyIfNothingSuggestsANewerOne(t *testin
 			former, path := kafka.NewUUID(), l.Dir()
 			mustClose(t, m)
 			meta := checkpoint.MetaProperties{Version: 1, ClusterID: "cluster", DirectoryID: former}
-			must.OK(t, checkpoint.WriteMetaProperties(fs, "/a", meta, time.Now()))
+			if !tt.isUnreadable {
+				must.OK(t, checkpoint.WriteMetaProperties(fs, "/a", meta, time.Now()))
+			}
 			must.OK(t, fs.Rename(path, "/b/"+testPartition.String()))
 			if tt.checkpoint != "" {
 				text := fmt.Appendf(nil, tt.checkpoint, testPartition.Topic, testPartition.Partition)
 				must.OK(t, vfs.WriteFileAtomic(fs, "/a/"+checkpoint.RecoveryPointFile, text))
 			}
-			m = mustOpen(t, testOptions(fs, crashConfig(), "/a", "/b", "/c"))
+			var log bytes.Buffer
+			options := testOptions(fs, crashConfig(), "/a", "/b", "/c")
+			options.Logger = slog.New(slog.NewTextHandler(&log, nil))
+			m = mustOpen(t, options)
 			if tt.checkpoint == "" {
 				m.dirs[0].fail(errors.New("the disk has failed"))
 			}
 			if got := m.Locate(testPartition, movedTopic, former).Presence; got != tt.want {
 				t.Errorf("got %d, want %d", got, tt.want)
 			}
+			must.Get(m.Resume(testPartition, movedTopic, former))(t)
 			_ = m.Close(t.Context(), checkpoint.NoBrokerEpoch) // Close reports the failed disk.
+			if strings.Contains(log.String(), "starts with a shorter log") != (tt.want == Displaced) {
+				t.Errorf("the broker logs %s", &log)
+			}
 		})
 	}
 }

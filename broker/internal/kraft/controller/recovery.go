@@ -55,7 +55,7 @@ const (
 	waitForLog  = "the broker's log is offline, and may have acknowledged records that the other replicas do not have"
 	waitForDisk = "the broker has lost its log, and no other replica is known to have had all acknowledged records"
 
-	waitForDecision = "the broker has more records than the other replicas, but on another disk than before"
+	waitForDecision = "the broker may have the most complete log, but on another disk than before"
 )
 
 // awaitedBroker holds a broker that the election for a leaderless partition is waiting for, and the reason.
@@ -88,6 +88,12 @@ func (r *recovery) report(id kafka.NodeID) *logreport.Report {
 func (r *recovery) isOpen(id kafka.NodeID) bool {
 	report := r.report(id)
 	return report != nil && report.IsOpen()
+}
+
+// isDisplaced reports whether a replica has lost its log, but has found one with records on another disk.
+func (r *recovery) isDisplaced(id kafka.NodeID) bool {
+	report := r.report(id)
+	return report != nil && report.State == logreport.Lost && report.LogEndOffset > 0
 }
 
 // findOfflineLog returns a live replica that has reported that its log cannot be opened.
@@ -146,7 +152,11 @@ func (r *recovery) safeLeader() (kafka.NodeID, []awaitedBroker) {
 	}
 	if !slices.ContainsFunc(union(members, r.formerISR), r.hasLog) {
 		for _, id := range members {
-			waits = append(waits, awaitedBroker{id, waitForDisk})
+			reason := waitForDisk
+			if r.isDisplaced(id) {
+				reason = waitForDecision
+			}
+			waits = append(waits, awaitedBroker{id, reason})
 		}
 		return kafka.NoNode, waits
 	}
@@ -155,7 +165,7 @@ func (r *recovery) safeLeader() (kafka.NodeID, []awaitedBroker) {
 		return kafka.NoNode, []awaitedBroker{{leader, waitForLog}}
 	}
 	for _, id := range union(members, r.formerISR) {
-		if !complete && r.isOpen(leader) && r.hasDisplacedExtension(id, leader) {
+		if !complete && r.isOpen(leader) && r.hasBetterDisplacedLog(id, leader) {
 			return kafka.NoNode, []awaitedBroker{{id, waitForDecision}}
 		}
 	}
@@ -180,15 +190,15 @@ func (p *partitionChange) distrustReappearedLog(id kafka.NodeID) {
 	}
 }
 
-// giveUpLostLog elects a replica whose broker has reported that its log is lost. The partition would otherwise stay
-// offline after the replacement of a disk. The replica starts with a log that its broker has found on another disk, or
-// else with an empty log.
+// giveUpLostLog lets an unclean election choose a replica whose broker has reported that its log is lost. The partition
+// would otherwise stay offline after the replacement of a disk. The replica starts with a log that its broker has found
+// on another disk, or else with an empty log. A clean election never does this, because a disk that seems lost may only
+// not be mounted.
 //
 // Differs from Kafka: an unclean election can choose a replica whose broker no longer has its log directory. It starts
-// the partition with an empty log only on request. A partition also starts empty if all its replicas, of which there
-// are at least two, have lost their logs.
+// the partition with an empty log only on request, or if every replica is running and has lost its log.
 func (p *partitionChange) giveUpLostLog() {
-	if p.partition.Leader != kafka.NoNode {
+	if p.partition.Leader != kafka.NoNode || p.election != electUnclean {
 		return
 	}
 	r := p.newRecovery()
@@ -196,19 +206,15 @@ func (p *partitionChange) giveUpLostLog() {
 	if chosen == kafka.NoNode {
 		return
 	}
-	isAllowed := p.election == electUnclean
-	if r.report(chosen).LogEndOffset == 0 {
-		isAllowed = p.acceptsEmptyLog || isAllLost && len(p.replicas) > 1
-	}
-	if isAllowed {
+	if r.isDisplaced(chosen) || p.acceptsEmptyLog || isAllLost {
 		p.directories[chosen], p.lastResort = kafka.UnassignedDirectory, chosen
 		p.isr, p.elr, p.uncleanShutdown = nil, nil, p.replicas // The election must count as unclean.
 	}
 }
 
 // bestLostLog returns the live replica with the most complete of the logs that count as lost. It returns kafka.NoNode
-// if a live replica has not reported yet, or if that log does not extend the best open log. isAllLost is true if every
-// replica is live and has lost its log.
+// if a live replica has not reported yet, or if that log is no better than the best open log. isAllLost is true if
+// every replica is live and has lost its log.
 func (r *recovery) bestLostLog() (best kafka.NodeID, isAllLost bool) {
 	best, lost := kafka.NoNode, 0
 	for _, id := range filter(r.replicas, r.isLive) {
@@ -224,18 +230,20 @@ func (r *recovery) bestLostLog() (best kafka.NodeID, isAllLost bool) {
 		}
 	}
 	open := r.mostComplete(filter(r.replicas, r.isOpen))
-	if open != kafka.NoNode && !r.hasDisplacedExtension(best, open) {
+	if open != kafka.NoNode && !r.hasBetterDisplacedLog(best, open) {
 		return kafka.NoNode, false
 	}
 	return best, lost == len(r.replicas)
 }
 
-// hasDisplacedExtension reports whether a replica has found a log on another disk that has all records of the replica
-// open, and more.
-func (r *recovery) hasDisplacedExtension(id, open kafka.NodeID) bool {
+// hasBetterDisplacedLog reports whether replica id has found a log on another disk that is more complete than the log
+// of the replica open. As in mostComplete, only another member's log may conflict with that of a member.
+func (r *recovery) hasBetterDisplacedLog(id, open kafka.NodeID) bool {
 	found, usable := r.report(id), r.report(open)
-	return found != nil && found.State == logreport.Lost && found.Contains(usable) &&
-		found.LogEndOffset > usable.LogEndOffset
+	if !r.isDisplaced(id) || found.Compare(usable) <= 0 {
+		return false
+	}
+	return found.Contains(usable) || slices.Contains(r.members, id) || !slices.Contains(r.members, open)
 }
 
 // mostComplete returns the candidate replica with the most complete log, or kafka.NoNode if none has a log.

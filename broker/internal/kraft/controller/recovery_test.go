@@ -192,9 +192,9 @@ func TestUncleanElectionComparesDisplacedLogsWithOpenOnes(t *testing.T) {
 		displaced logreport.Report
 		want      kafka.NodeID
 	}{
-		"it extends the open log":    {logOf(logreport.Lost, 200, 0, 0, 1, 150), 2},
-		"it equals the open log":     {logOf(logreport.Lost, 120, 0, 0), 1},
-		"it is longer, but diverges": {logOf(logreport.Lost, 200, 0, 0, 1, 50), 1},
+		"it extends the open log":      {logOf(logreport.Lost, 200, 0, 0, 1, 150), 2},
+		"it equals the open log":       {logOf(logreport.Lost, 120, 0, 0), 1},
+		"it diverges in a later epoch": {logOf(logreport.Lost, 200, 0, 0, 1, 50), 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := newOutage(t, 1)
@@ -219,6 +219,28 @@ func TestCleanElectionDoesNotDiscardALongerLogOnAnotherDisk(t *testing.T) {
 	}
 }
 
+// Broker 1 has crashed with one record that was never replicated. Broker 2 took over, and then changed its disk.
+func TestUncommittedRecordDoesNotOutweighALaterLogOnAnotherDisk(t *testing.T) {
+	o := newOutage(t, 2)
+	o.crash(1, 2, 3)
+	o.restart(1, readable(11))
+	o.restart(2, logOf(logreport.Lost, 110, 0, 0, 1, 10))
+	o.restart(3, readable(10))
+	o.expectLeader(kafka.NoNode)
+	o.operations()["elect-leaders"](`{"ElectionType": 1, "Topics": [{"Topic": "t", "Partitions": [0]}]}`)
+	o.expectLeader(2)
+}
+
+// A replica that has left the ISR can have a later epoch and still lack committed records.
+func TestDivergingLogOnAnotherDiskDoesNotOutweighAnEligibleReplica(t *testing.T) {
+	o := newOutage(t, 2)
+	o.crash(1, 2, 3)
+	o.restart(1, logOf(logreport.Lost, 60, 0, 0, 1, 50))
+	o.restart(2, readable(100))
+	o.restart(3, readable(100))
+	o.expectLeader(2)
+}
+
 func TestElectionWarnsIfEveryCompleteReplicaHasLostItsLog(t *testing.T) {
 	for state, want := range map[logreport.State]bool{logreport.Lost: true, logreport.Readable: false} {
 		o := newOutage(t, 1)
@@ -235,10 +257,14 @@ func TestElectionWarnsIfEveryCompleteReplicaHasLostItsLog(t *testing.T) {
 	}
 }
 
-func TestEnabledUncleanElectionAcceptsADisplacedLogButNoEmptyOne(t *testing.T) {
-	o := newOutage(t, 1)
+func (o *outage) enableUncleanElections() {
 	o.operations()["incremental"](`{"Resources": [{"ResourceType": "TOPIC", "ResourceName": "t",
 		"Configs": [{"Name": "unclean.leader.election.enable", "Value": "true"}]}]}`)
+}
+
+func TestEnabledUncleanElectionAcceptsADisplacedLogButNoEmptyOne(t *testing.T) {
+	o := newOutage(t, 1)
+	o.enableUncleanElections()
 	o.crash(1, 2, 3)
 	o.restart(1, logOf(logreport.Lost, 0))
 	o.expectLeader(kafka.NoNode)
@@ -256,14 +282,17 @@ func TestUncleanElectionNamesTheBrokerWhoseDiskHasFailed(t *testing.T) {
 	}
 }
 
-func TestPartitionStartsEmptyOnlyIfEveryReplicaHasLostItsLog(t *testing.T) {
-	for end, want := range map[kafka.Offset]kafka.NodeID{0: 1, 100: kafka.NoNode} {
+func TestPartitionStartsEmptyOnlyInAnUncleanElection(t *testing.T) {
+	for isEnabled, want := range map[bool]kafka.NodeID{true: 1, false: kafka.NoNode} {
 		o := newOutage(t, 1)
+		if isEnabled {
+			o.enableUncleanElections()
+		}
 		o.crash(1, 2, 3)
 		o.restart(1, logOf(logreport.Lost, 0))
 		o.restart(2, logOf(logreport.Lost, 0))
 		o.expectLeader(kafka.NoNode)
-		o.restart(3, logOf(logreport.Lost, end))
+		o.restart(3, logOf(logreport.Lost, 0))
 		o.expectLeader(want)
 	}
 }

@@ -110,6 +110,30 @@ func TestBrokerStillKnowsOfLostLogAfterRestart(t *testing.T) {
 	})
 }
 
+// An empty log directory does not prove that a disk is lost. The disk may only not be mounted.
+func TestRecordsOutlastAStartWithoutAnyDisk(t *testing.T) {
+	inCluster(t, topicConfig(), func(t *testing.T, tc *testCluster) {
+		tc.produce(5)
+		want, previous := tc.equalRecords(), tc.live()
+		for _, b := range previous {
+			b.stopAndExpire()
+		}
+		for _, b := range previous {
+			tc.start(b.id, nthDisk(t, b.id, 2))
+		}
+		time.Sleep(time.Minute)
+		for i, b := range tc.live() {
+			b.stopAndExpire()
+			tc.start(b.id, previous[i].disk)
+			time.Sleep(15 * time.Second)
+		}
+		tc.await("the replicas to converge", tc.converged)
+		if got := tc.equalRecords(); !bytes.Equal(got, want) {
+			t.Errorf("%d of %d bytes are left", len(got), len(want))
+		}
+	})
+}
+
 // Broker 3 was the last in-sync replica, so the election does not wait for the other brokers. An old copy of its log
 // must not count as that replica, even if the broker has run without any log in between.
 func TestOutdatedLogIsNotElectedAfterALoss(t *testing.T) {
