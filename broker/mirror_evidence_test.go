@@ -338,6 +338,68 @@ func TestEqualOffsetOfTheSourceDoesNotMakeACopy(t *testing.T) {
 	}
 }
 
+func TestOffsetOfAnIdleGroupStaysItsOwnAfterAFailback(t *testing.T) {
+	old, active := startPair(t)
+	old.Produce("a", "0", "1", "2", "3")
+	old.commit("g", 1)
+	active.mirror(old)
+	active.awaitOffset("g", 1)
+	active.failover()
+	old.follow(active)
+	old.promote()
+	active.follow(old)
+	active.commit("g", 4)
+	active.awaitProblem("offsets of the group g are not copied")
+}
+
+func TestShareGroupOfTheStandbyKeepsItsDefaultSettingsAfterARestart(t *testing.T) {
+	source, standby := startPair(t)
+	source.Produce("a", "0", "1")
+	standby.mirror(source)
+	standby.awaitEnd("a", 2)
+	standby.resetQueue(1)
+	source.resetQueue(1)
+	standby.syncFully()
+	source.setForGroup("q", maxAgeKey, "1")
+	standby.awaitProblem("keeps its settings")
+	standby.Broker(1).Restart()
+	must.Eventually(t, "a round completes", func() bool { return standby.status().Sync.Groups > 0 })
+	if got := standby.settingOfGroup("q", maxAgeKey); got != "" {
+		t.Errorf("the records of the standby's queue expire after %s ms", got)
+	}
+}
+
+func TestShareGroupForgetsItsAcknowledgementsIfItsOutputWasDiscarded(t *testing.T) {
+	old, active := startPair(t)
+	old.CreateTopic("output", 1)
+	old.Produce("a", "held", "done")
+	old.resetQueue(0)
+	active.mirror(old)
+	must.Eventually(t, "the start offset is copied", func() bool { return active.queueStart() == 0 })
+	active.awaitEnd("a", 2)
+	active.failover()
+	worker := old.Client(kgo.ShareGroup("q"), kgo.ConsumeTopics("a"))
+	var records []*kgo.Record
+	for len(records) < 2 {
+		records = append(records, worker.PollFetches(t.Context()).Records()...)
+	}
+	records[0].Ack(kgo.AckRelease)
+	records[1].Ack(kgo.AckAccept)
+	must.OK(t, worker.FlushAcks(t.Context()))
+	worker.Close()
+	awaitLag := func(want int64) {
+		must.Eventually(t, fmt.Sprint("the group has a lag of ", want), func() bool {
+			queue := &client.Group{Group: "q", Type: client.ShareGroup}
+			lag, _ := client.FetchProgress(t.Context(), old.Client(), queue)["q"].Lag("a", 0, 2)
+			return lag == want
+		})
+	}
+	awaitLag(1)
+	old.Produce("output", "from done")
+	old.follow(active, "from done")
+	awaitLag(2)
+}
+
 func TestShareGroupOfTheStandbyKeepsItsSettingsIfTheSourceOvertakesIt(t *testing.T) {
 	source, standby := startPair(t)
 	source.Produce("a", "0", "1", "2", "3")

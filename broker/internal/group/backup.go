@@ -40,6 +40,8 @@ type SavedOffset struct {
 	IsPassive bool `json:",omitempty"`
 	// IsLogStart is set by a mirror if the offset is the start of the local log, so that it skips no record.
 	IsLogStart bool `json:",omitempty"`
+	// IsLimited is set by a mirror if it has lowered the offset to the end of the local log, which is still behind.
+	IsLimited bool `json:",omitempty"`
 }
 
 // SaveCommits returns the committed offsets of all groups that this broker coordinates. It fails unless all their

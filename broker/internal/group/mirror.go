@@ -65,8 +65,12 @@ func (s *Service) ImportMirrored(ctx context.Context, saved Saved) error {
 			}
 			return false
 		}
+		// An equal offset stays the group's own if the group has used it here, or if the source has only a copy of it.
+		// Otherwise a later change in one cluster would replace the other cluster's offset without a conflict.
 		if isSame && e.isRecent() {
-			e.next.IsMirrored = false // Otherwise a reset in the source would move the group back.
+			e.next.IsMirrored = false
+		} else if isSame && e.isOriginal() {
+			e.next.IsMirrored, e.next.CommitTimestamp = false, e.old.CommitTimestamp
 		}
 		// Write an unchanged offset again from time to time, so that most of its retention remains after a failover.
 		isFresh := e.old.IsMirrored == e.next.IsMirrored &&
@@ -84,9 +88,12 @@ type offsetEdit struct {
 	topic           metadata.MirroredTopic
 	old, next       offset.Committed
 	exists, isInUse bool
-	// isCopy and isLogStart are the values of SavedOffset.IsPassive and SavedOffset.IsLogStart.
-	isCopy, isLogStart bool
+	// These are the values of IsPassive, IsLogStart and IsLimited in the SavedOffset.
+	isCopy, isLogStart, isLimited bool
 }
+
+// isOriginal reports whether the local offset is the group's own, and the source has only a copy.
+func (e *offsetEdit) isOriginal() bool { return e.isCopy && e.exists && !e.old.IsMirrored }
 
 // isRecent reports whether the group has committed the local offset since the topic began to follow the source.
 func (e *offsetEdit) isRecent() bool {
@@ -97,15 +104,17 @@ func (e *offsetEdit) isRecent() bool {
 //
 // An offset that was committed before the topic began to follow the source is replaced, because the group has moved to
 // the source. That is not the case if the source has only a copy, so the group keeps its progress then. The exception
-// is a failback that has discarded what the group may have written after the copy was made.
+// is a failback that has discarded what the group may have written after the copy was made. The group then
+// goes back to the copy, as soon as the local log has reached it.
 func (e *offsetEdit) weighLocalOffset() (keeps, isConflict bool) {
 	isOwn := e.exists && !e.old.IsMirrored
 	isRecent, isAhead := e.isRecent(), isOwn && e.old.Offset > e.next.Offset
-	if e.isCopy && (e.isInUse || isAhead && (isRecent || !e.topic.RewindsGroups)) {
+	mustRewind := e.topic.RewindsGroups && !isRecent && !e.isLimited
+	if e.isCopy && (e.isInUse || isAhead && !mustRewind) {
 		return true, false
 	}
 	// A copy is never ahead of its original, unless a mirror has raised it to the start of the log.
-	isReset := isOwn && e.isCopy && !isAhead && !e.isLogStart
+	isReset := e.isOriginal() && !isAhead && !e.isLogStart
 	isConflict = e.isInUse || isReset || isRecent && isAhead
 	return isConflict, isConflict
 }
@@ -142,7 +151,7 @@ func (s *Shard) rewriteOffsets(
 		}
 		key := offset.Key{Group: id, Topic: topic.Name, Partition: o.Partition}
 		e.old, e.exists = s.offsets.Get(key)
-		e.isCopy, e.isLogStart = o.IsPassive, o.IsLogStart
+		e.isCopy, e.isLogStart, e.isLimited = o.IsPassive, o.IsLogStart, o.IsLimited
 		e.next = offset.Committed{
 			Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Metadata: o.Metadata, TopicID: o.TopicID,
 			CommitTimestamp: now.UnixMilli(), ExpireTimestamp: offset.NoExpiry, IsMirrored: true,
@@ -202,14 +211,15 @@ func (g *localShareGroup) edit(o SavedOffset) offsetEdit {
 		},
 		next:    offset.Committed{Offset: o.Offset},
 		exists:  ok && summary.ErrorCode == 0 && summary.StartOffset >= 0,
-		isInUse: g.isInUse[o.TopicID], isCopy: o.IsPassive, isLogStart: o.IsLogStart,
+		isInUse: g.isInUse[o.TopicID], isCopy: o.IsPassive, isLogStart: o.IsLogStart, isLimited: o.IsLimited,
 	}
 	if topic := g.image.TopicByID(o.TopicID); topic != nil {
 		e.topic = g.image.MirroredTopic(topic.Name)
 	}
-	// A mirror copies the end of a partition whose records are all complete. Such a copy equals its original.
-	if e.isCopy && e.old.Offset < o.Offset {
-		e.old.Offset = min(o.Offset, e.old.Offset+kafka.Offset(max(summary.DeliveryCompleteCount, 0)))
+	// The records that the group has completed beyond its start offset count as progress. They put it ahead of an equal
+	// start offset. They also make it equal to a copy of the partition's end, which a mirror makes if all are complete.
+	if e.isCopy || e.old.Offset == o.Offset {
+		e.old.Offset += kafka.Offset(max(summary.DeliveryCompleteCount, 0))
 	}
 	return e
 }
@@ -258,7 +268,7 @@ func (s *Service) importShareOffsets(ctx context.Context, saved Saved) error {
 		case !keepsLocal:
 			change.offsets[o.partition()] = int64(o.Offset)
 		}
-		if isOriginal := e.isCopy && !e.old.IsMirrored && (e.exists || hasOnlySettings); keepsLocal || isOriginal {
+		if keepsLocal || e.isOriginal() || e.isCopy && hasOnlySettings {
 			continue
 		}
 		hasCopies = true

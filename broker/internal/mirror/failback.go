@@ -358,8 +358,7 @@ func (s *Service) Resume(ctx context.Context, args mirrortag.ResumeArgs) (none s
 				"The topic %s has changed since it was compared. Run the command again.", d.Topic)
 		}
 		frozen = append(frozen, d)
-		rewindsGroups = rewindsGroups || state.IsUntouched &&
-			slices.ContainsFunc(d.Partitions, func(p mirrortag.PartitionDifference) bool { return p.Common < p.End })
+		rewindsGroups = rewindsGroups || state.IsUntouched && d.HasOwnRecords()
 	}
 	configs, err := s.configsOfSource(ctx, image, &definition.Spec, frozen)
 	if err != nil {

@@ -43,7 +43,7 @@ type Groups struct {
 	// Consumers is as in mirrortag.Difference.
 	Consumers map[string][]string               `json:"consumers"`
 	Offsets   map[string][]metadata.KeptOffsets `json:"offsets"`
-	// Queues holds, by share group, one of its topics that does not belong to the mirror.
+	// Queues holds, for each share group with offsets, one of its topics that does not belong to the mirror, or "".
 	Queues map[string]string `json:"queues,omitempty"`
 }
 
@@ -65,17 +65,21 @@ func (s *Service) LocalGroups(ctx context.Context, args GroupsArgs) (g Groups, e
 	isWanted := selector(args.OffsetsOf)
 	for _, saved := range all {
 		byTopic := map[string][]metadata.KeptOffset{}
+		var otherTopic string
 		for _, o := range saved.Offsets {
 			switch topic := image.TopicByID(o.TopicID); {
 			case topic == nil:
 			case args.QueuesOutside != "":
-				if saved.IsShare && image.MirroredTopic(topic.Name).Mirror != args.QueuesOutside {
-					g.Queues[saved.Group] = topic.Name
+				if image.MirroredTopic(topic.Name).Mirror != args.QueuesOutside {
+					otherTopic = topic.Name
 				}
 			case isWanted(topic.Name):
 				byTopic[topic.Name] = append(byTopic[topic.Name],
 					metadata.KeptOffset{Partition: o.Partition, Offset: o.Offset, Metadata: o.Metadata})
 			}
+		}
+		if saved.IsShare && len(saved.Offsets) > 0 {
+			g.Queues[saved.Group] = otherTopic
 		}
 		for name, offsets := range byTopic {
 			g.Offsets[name] = append(g.Offsets[name],
@@ -138,7 +142,8 @@ func (s *Service) findConsumers(
 	return offsets, nil
 }
 
-// findLocalQueues returns, by share group, a topic that the group consumes and that does not belong to a mirror.
+// findLocalQueues returns the share groups that have offsets in this cluster. The value is a topic that the group
+// consumes and that does not belong to the mirror, or "".
 func (s *Service) findLocalQueues(ctx context.Context, mirror string) (map[string]string, error) {
 	image, found := s.image(), map[string]string{}
 	all, err := s.gatherGroups(ctx, image, GroupsArgs{MetadataOffset: image.Offset(), QueuesOutside: mirror})

@@ -215,17 +215,13 @@ func (r *round) run(ctx context.Context, status *mirrortag.SyncStatus, awaited f
 		isComplete = r.awaitEnds(ctx, awaited)
 	}
 	r.trackShareGroups()
-	// A new share group gets its settings before its offsets, unless the source has only a copy. Other settings are
-	// replaced only after the offsets have shown that the group does not belong to this cluster.
-	isNew := map[string]bool{}
-	r.copyShareConfigs(ctx, func(name string, h *shareGroup) bool {
-		isNew[name] = !h.hasSettings && !h.isCopy && !h.isOwnedHere && len(r.service.image().GroupConfig(name)) == 0
-		return isNew[name]
-	})
+	// A new share group gets its settings before its offsets. Other settings are replaced only after the offsets have
+	// shown that the group does not belong to this cluster.
+	isNew := r.copyNewShareConfigs(ctx)
 	copied, isCurrent := r.copyGroups(ctx)
 	r.copyShareConfigs(ctx, func(name string, h *shareGroup) bool {
-		needsFirstSettings := h.isCopy && !h.isOwnedHere && !h.hasSettings
-		return needsFirstSettings || r.isFull && !isNew[name]
+		needsFirstSettings := !h.isOwnedHere && !h.hasSettings
+		return !isNew[name] && (r.isFull || needsFirstSettings)
 	})
 	status.OffsetsAhead = !isComplete && (copied > 0 || status.OffsetsAhead)
 	if isCurrent {

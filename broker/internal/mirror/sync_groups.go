@@ -138,7 +138,7 @@ func (r *round) copyGroups(ctx context.Context) (copied int, isCurrent bool) {
 		saved, isWhole := r.translateOffsets(&g)
 		isCurrent = isCurrent && isWhole
 		if h := r.shareGroups[saved.Group]; h != nil {
-			h.isOwnedHere = h.isCopy && len(saved.Offsets) == 0 // Only an import can show that it is not.
+			h.isOwnedHere = len(saved.Offsets) == 0 // Only an import can show that it is not.
 		}
 		if g.err != nil {
 			failed[saved.Group] = g.err
@@ -192,6 +192,7 @@ func (r *round) translateOffsets(g *sourceGroup) (saved group.Saved, isWhole boo
 			continue
 		}
 		p := r.status.of(tp)
+		isLimited := o.At > p.End
 		switch at := min(max(o.At, p.Start), p.End); {
 		case p.Halt != "" && saved.IsShare:
 			continue
@@ -206,7 +207,7 @@ func (r *round) translateOffsets(g *sourceGroup) (saved group.Saved, isWhole boo
 		saved.Offsets = append(saved.Offsets, group.SavedOffset{
 			TopicID: r.status.image.Topic(o.Topic).ID, Partition: o.Partition, Offset: kafka.Offset(o.At),
 			LeaderEpoch: kafka.LeaderEpoch(o.LeaderEpoch), Metadata: o.Metadata, IsLogStart: o.At == p.Start,
-			IsPassive: g.copies.Lookup(o.Topic, o.Partition),
+			IsPassive: g.copies.Lookup(o.Topic, o.Partition), IsLimited: isLimited,
 		})
 	}
 	return saved, isWhole

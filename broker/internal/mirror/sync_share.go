@@ -73,6 +73,8 @@ type shareGroup struct {
 	hasFailed bool
 	// hasSettings is true if the group's settings have been read once.
 	hasSettings bool
+	// existsHere is true if the group was found to have offsets in this cluster.
+	existsHere bool
 }
 
 // trackShareGroups updates r.shareGroups with the groups of the round.
@@ -113,13 +115,32 @@ func (r *round) checkRedelivery(g *sourceGroup) {
 	}
 }
 
+// copyNewShareConfigs copies the settings of the share groups that have neither offsets nor settings in this cluster,
+// unless the source has only a copy of the group. It returns the names of these groups.
+func (r *round) copyNewShareConfigs(ctx context.Context) (isNew map[string]bool) {
+	isNew = map[string]bool{}
+	findLocal := sync.OnceValues(func() (map[string]string, error) { return r.service.findLocalQueues(ctx, r.name) })
+	r.copyShareConfigs(ctx, func(name string, h *shareGroup) bool {
+		if h.hasSettings || h.isCopy || h.existsHere || len(r.service.image().GroupConfig(name)) > 0 {
+			return false
+		}
+		local, err := findLocal()
+		if _, h.existsHere = local[name]; h.existsHere || err != nil {
+			return false
+		}
+		isNew[name], h.isOwnedHere = true, false
+		return true
+	})
+	return isNew
+}
+
 // copyShareConfigs copies the settings of the selected share groups that consume mirrored topics. Without them, a group
 // would lose its dead-letter queue and its isolation level.
 func (r *round) copyShareConfigs(ctx context.Context, selects func(name string, h *shareGroup) bool) {
 	topics := map[string][]string{}
 	for _, g := range r.groups {
 		name := g.Group.Group
-		if h := r.shareGroups[name]; h == nil || h.hasFailed || !selects(name, h) {
+		if h := r.shareGroups[name]; h == nil || h.hasFailed {
 			continue
 		}
 		for _, o := range g.offsets {
@@ -128,6 +149,7 @@ func (r *round) copyShareConfigs(ctx context.Context, selects func(name string, 
 			}
 		}
 	}
+	maps.DeleteFunc(topics, func(name string, _ []string) bool { return !selects(name, r.shareGroups[name]) })
 	if len(topics) == 0 {
 		return
 	}

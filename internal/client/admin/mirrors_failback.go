@@ -83,6 +83,10 @@ func (cl *Client) PlanFailback(ctx context.Context, req FailbackRequest) (_ *Fai
 		cl.warnOfOtherHalts(m, req.Topics)
 	}
 	cl.warnOfRefills(plan.Topics)
+	if slices.ContainsFunc(plan.Topics, mayDiscardLocalWrites) {
+		cl.warnf("the groups of this cluster may have written the discarded records, so a group that has not run " +
+			"in the source goes back to its copy there, and processes its input again")
+	}
 	if err := checkNoConsumers(plan.Topics); err != nil {
 		cl.warnf("%v; stop them, or the failback cannot finish", err)
 	}
@@ -151,6 +155,11 @@ func (cl *Client) warnOfRefills(differences []mirrortag.Difference) {
 		cl.warnf("these partitions lack older records or values that the source has, so they are emptied and copied "+
 			"again; only the source has their records until the mirror has caught up: %s", someOf(names))
 	}
+}
+
+// mayDiscardLocalWrites reports whether a topic that is not being copied has records that the source lacks.
+func mayDiscardLocalWrites(d mirrortag.Difference) bool {
+	return d.State != mirrortag.Mirroring && d.HasOwnRecords()
 }
 
 // checkNoConsumers returns an error if a running consumer may have read records that are to be discarded.

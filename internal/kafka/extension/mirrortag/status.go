@@ -240,6 +240,11 @@ type Difference struct {
 	Partitions      []PartitionDifference `json:"partitions"`
 }
 
+// HasOwnRecords reports whether the local topic ends with records that are not known to be in the source.
+func (d *Difference) HasOwnRecords() bool {
+	return slices.ContainsFunc(d.Partitions, func(p PartitionDifference) bool { return p.Common < p.End })
+}
+
 // MovesConsumers reports whether Resume removes offsets that a running consumer may have reached.
 func (d *Difference) MovesConsumers() bool {
 	return d.Recopy != "" ||
