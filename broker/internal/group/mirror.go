@@ -66,7 +66,8 @@ func (s *Service) ImportMirrored(ctx context.Context, saved Saved) error {
 			return false
 		}
 		// An equal offset stays the group's own if the group has used it here, or if the source has only a copy of it.
-		// Otherwise a later change in one cluster would replace the other cluster's offset without a conflict.
+		// If it became a copy, a reset in the source would overwrite it, and after a promotion the group would seem
+		// never to have run here.
 		if isSame && e.isRecent() {
 			e.next.IsMirrored = false
 		} else if isSame && e.isOriginal() {
@@ -216,10 +217,12 @@ func (g *localShareGroup) edit(o SavedOffset) offsetEdit {
 	if topic := g.image.TopicByID(o.TopicID); topic != nil {
 		e.topic = g.image.MirroredTopic(topic.Name)
 	}
-	// The records that the group has completed beyond its start offset count as progress. They put it ahead of an equal
-	// start offset. They also make it equal to a copy of the partition's end, which a mirror makes if all are complete.
-	if e.isCopy || e.old.Offset == o.Offset {
-		e.old.Offset += kafka.Offset(max(summary.DeliveryCompleteCount, 0))
+	completed := kafka.Offset(max(summary.DeliveryCompleteCount, 0))
+	if e.old.Offset == o.Offset {
+		e.old.Offset += completed // The group is ahead by the records that it has completed beyond its start offset.
+	} else if e.isCopy && e.old.Offset < o.Offset {
+		// A mirror copies the end of a partition whose records are all complete. Such a copy equals its original.
+		e.old.Offset = min(o.Offset, e.old.Offset+completed)
 	}
 	return e
 }

@@ -220,7 +220,7 @@ func (r *round) run(ctx context.Context, status *mirrortag.SyncStatus, awaited f
 	isNew := r.copyNewShareConfigs(ctx)
 	copied, isCurrent := r.copyGroups(ctx)
 	r.copyShareConfigs(ctx, func(name string, h *shareGroup) bool {
-		needsFirstSettings := !h.isOwnedHere && !h.hasSettings
+		needsFirstSettings := h.isCopy && !h.isOwnedHere && !h.hasSettings
 		return !isNew[name] && (r.isFull || needsFirstSettings)
 	})
 	status.OffsetsAhead = !isComplete && (copied > 0 || status.OffsetsAhead)

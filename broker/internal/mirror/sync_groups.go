@@ -138,7 +138,9 @@ func (r *round) copyGroups(ctx context.Context) (copied int, isCurrent bool) {
 		saved, isWhole := r.translateOffsets(&g)
 		isCurrent = isCurrent && isWhole
 		if h := r.shareGroups[saved.Group]; h != nil {
-			h.isOwnedHere = len(saved.Offsets) == 0 // Only an import can show that it is not.
+			// Only an import can show that the group belongs to the source. Without offsets, an earlier doubt remains.
+			wasInDoubt := h.isOwnedHere || h.hasFailed || h.isCopy
+			h.isOwnedHere = wasInDoubt && len(saved.Offsets) == 0
 		}
 		if g.err != nil {
 			failed[saved.Group] = g.err

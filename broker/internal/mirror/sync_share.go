@@ -67,7 +67,7 @@ func (s *source) advanceShareGroups(
 type shareGroup struct {
 	// isCopy is true if all the group's offsets in the source are copies that another mirror has made.
 	isCopy bool
-	// isOwnedHere is true if the group may belong to this cluster, so that it keeps its settings.
+	// isOwnedHere is true if the group may belong to this cluster, so that it keeps its settings. It starts as true.
 	isOwnedHere bool
 	// hasFailed is true if the last import of its offsets has failed, or has found a conflict.
 	hasFailed bool
@@ -84,7 +84,7 @@ func (r *round) trackShareGroups() {
 		if g.Type != client.ShareGroup {
 			continue
 		}
-		h := cmp.Or(r.shareGroups[g.Group.Group], &shareGroup{})
+		h := cmp.Or(r.shareGroups[g.Group.Group], &shareGroup{isOwnedHere: true})
 		isUsed := func(o kadm.Offset) bool {
 			isMirrored := r.ends[kafka.TopicPartition{Topic: o.Topic}] != nil
 			return isMirrored && !g.copies.Lookup(o.Topic, o.Partition)
@@ -125,10 +125,12 @@ func (r *round) copyNewShareConfigs(ctx context.Context) (isNew map[string]bool)
 			return false
 		}
 		local, err := findLocal()
-		if _, h.existsHere = local[name]; h.existsHere || err != nil {
+		_, h.existsHere = local[name]
+		if h.existsHere || err != nil {
 			return false
 		}
-		isNew[name], h.isOwnedHere = true, false
+		isNew[name] = true
+		h.isOwnedHere = false // This cluster has nothing of the group.
 		return true
 	})
 	return isNew

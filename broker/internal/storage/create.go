@@ -117,10 +117,12 @@ func (m *Manager) Locate(tp kafka.TopicPartition, topicID, dirID kafka.UUID) Loc
 	stray, isStray := m.findStray(tp, topicID)
 	i := slices.IndexFunc(m.dirs, func(d *logDir) bool { return d.id == dirID && !isReserved(dirID) })
 	lacksDir, isElsewhere := i < 0 && !isReserved(dirID), i >= 0 && isOpen && l.dir != m.dirs[i]
-	hasCopy := isElsewhere || lacksDir && (isOpen || isStray)
+	isUnreadable := func(d *logDir) bool { return d.err() != nil && d.id.IsZero() }
 	isMissing := func(d *logDir) bool { return d.missingLogs[tp] > 0 }
 	switch {
-	case hasCopy && m.offlineCandidate(dirID) != nil:
+	case isElsewhere && m.dirs[i].err() != nil:
+		return Location{Presence: Ambiguous}
+	case lacksDir && (isOpen || isStray) && slices.ContainsFunc(m.dirs, isUnreadable):
 		return Location{Presence: Ambiguous}
 	case isElsewhere && m.dirs[i].missingLogs[tp] > l.LogEndOffset(), lacksDir && isOpen && (!isStray || !l.isUnused()):
 		return Location{Displaced, l.LogEndOffset(), l.Epochs()}

@@ -363,13 +363,15 @@ func TestLogOutsideItsDirectoryIsPresentOnlyIfNothingSuggestsANewerOne(t *testin
 			former, path := kafka.NewUUID(), l.Dir()
 			mustClose(t, m)
 			meta := checkpoint.MetaProperties{Version: 1, ClusterID: "cluster", DirectoryID: former}
-			if !tt.isUnreadable {
-				must.OK(t, checkpoint.WriteMetaProperties(fs, "/a", meta, time.Now()))
-			}
+			must.OK(t, checkpoint.WriteMetaProperties(fs, "/a", meta, time.Now()))
 			must.OK(t, fs.Rename(path, "/b/"+testPartition.String()))
 			if tt.checkpoint != "" {
 				text := fmt.Appendf(nil, tt.checkpoint, testPartition.Topic, testPartition.Partition)
 				must.OK(t, vfs.WriteFileAtomic(fs, "/a/"+checkpoint.RecoveryPointFile, text))
+			}
+			if tt.isUnreadable {
+				must.OK(t, fs.RemoveAll("/a"))
+				must.OK(t, vfs.WriteFileAtomic(fs, "/a", nil))
 			}
 			var log bytes.Buffer
 			options := testOptions(fs, crashConfig(), "/a", "/b", "/c")

@@ -192,11 +192,11 @@ func (p *partitionChange) distrustReappearedLog(id kafka.NodeID) {
 
 // giveUpLostLog lets an unclean election choose a replica whose broker has reported that its log is lost. The partition
 // would otherwise stay offline after the replacement of a disk. The replica starts with a log that its broker has found
-// on another disk, or else with an empty log. A clean election never does this, because a disk that seems lost may only
-// not be mounted.
+// on another disk, or else with an empty log. A clean election never does this, because a disk that seems lost may just
+// be unmounted.
 //
 // Differs from Kafka: an unclean election can choose a replica whose broker no longer has its log directory. It starts
-// the partition with an empty log only on request, or if every replica is running and has lost its log.
+// the partition with an empty log only on request, or if it has several replicas that are all running without a log.
 func (p *partitionChange) giveUpLostLog() {
 	if p.partition.Leader != kafka.NoNode || p.election != electUnclean {
 		return
@@ -206,44 +206,50 @@ func (p *partitionChange) giveUpLostLog() {
 	if chosen == kafka.NoNode {
 		return
 	}
-	if r.isDisplaced(chosen) || p.acceptsEmptyLog || isAllLost {
+	mayStartEmpty := p.acceptsEmptyLog || isAllLost && len(p.replicas) > 1
+	if r.isDisplaced(chosen) || mayStartEmpty {
 		p.directories[chosen], p.lastResort = kafka.UnassignedDirectory, chosen
 		p.isr, p.elr, p.uncleanShutdown = nil, nil, p.replicas // The election must count as unclean.
 	}
 }
 
 // bestLostLog returns the live replica with the most complete of the logs that count as lost. It returns kafka.NoNode
-// if a live replica has not reported yet, or if that log is no better than the best open log. isAllLost is true if
-// every replica is live and has lost its log.
+// if a live replica has not reported yet, or if none of these logs is better than the best open log. isAllLost is true
+// if every replica is live and has lost its log.
 func (r *recovery) bestLostLog() (best kafka.NodeID, isAllLost bool) {
+	open := r.mostComplete(filter(r.replicas, r.isOpen))
 	best, lost := kafka.NoNode, 0
 	for _, id := range filter(r.replicas, r.isLive) {
 		report := r.report(id)
 		if report == nil {
 			return kafka.NoNode, false
 		}
-		if report.State == logreport.Lost {
-			lost++
-			if best == kafka.NoNode || report.Compare(r.report(best)) > 0 {
-				best = id
-			}
+		if report.State != logreport.Lost {
+			continue
 		}
-	}
-	open := r.mostComplete(filter(r.replicas, r.isOpen))
-	if open != kafka.NoNode && !r.hasBetterDisplacedLog(best, open) {
-		return kafka.NoNode, false
+		lost++
+		if open != kafka.NoNode && !r.hasBetterDisplacedLog(id, open) {
+			continue
+		}
+		if best == kafka.NoNode || report.Compare(r.report(best)) > 0 {
+			best = id
+		}
 	}
 	return best, lost == len(r.replicas)
 }
 
 // hasBetterDisplacedLog reports whether replica id has found a log on another disk that is more complete than the log
-// of the replica open. As in mostComplete, only another member's log may conflict with that of a member.
+// of the replica open. Unless id is a member, its log must also contain the baseline that mostComplete uses.
+//
+// A member's displaced log may be an old one, whose later epoch has only uncommitted records. The reports cannot show
+// that, so only an unclean election chooses such a log.
 func (r *recovery) hasBetterDisplacedLog(id, open kafka.NodeID) bool {
-	found, usable := r.report(id), r.report(open)
-	if !r.isDisplaced(id) || found.Compare(usable) <= 0 {
+	found := r.report(id)
+	if !r.isDisplaced(id) || found.Compare(r.report(open)) <= 0 {
 		return false
 	}
-	return found.Contains(usable) || slices.Contains(r.members, id) || !slices.Contains(r.members, open)
+	baseline := r.longestLog(r.members)
+	return slices.Contains(r.members, id) || baseline == kafka.NoNode || found.Contains(r.report(baseline))
 }
 
 // mostComplete returns the candidate replica with the most complete log, or kafka.NoNode if none has a log.

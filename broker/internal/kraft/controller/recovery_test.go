@@ -233,12 +233,24 @@ func TestUncommittedRecordDoesNotOutweighALaterLogOnAnotherDisk(t *testing.T) {
 
 // A replica that has left the ISR can have a later epoch and still lack committed records.
 func TestDivergingLogOnAnotherDiskDoesNotOutweighAnEligibleReplica(t *testing.T) {
+	for _, minISR := range []int{1, 2} { // With 1, broker 2 has the same log as the eligible replica, but is not one.
+		o := newOutage(t, minISR)
+		o.crash(1, 2, 3)
+		o.restart(1, logOf(logreport.Lost, 60, 0, 0, 1, 50))
+		o.restart(2, readable(100))
+		o.restart(3, readable(100))
+		o.expectLeader(2)
+	}
+}
+
+func TestDivergingLogOnAnotherDiskDoesNotHideALongerOne(t *testing.T) {
 	o := newOutage(t, 2)
 	o.crash(1, 2, 3)
 	o.restart(1, logOf(logreport.Lost, 60, 0, 0, 1, 50))
 	o.restart(2, readable(100))
-	o.restart(3, readable(100))
-	o.expectLeader(2)
+	o.restart(3, logOf(logreport.Lost, 200, 0, 0))
+	o.operations()["elect-leaders"](`{"ElectionType": 1, "Topics": [{"Topic": "t", "Partitions": [0]}]}`)
+	o.expectLeader(3)
 }
 
 func TestElectionWarnsIfEveryCompleteReplicaHasLostItsLog(t *testing.T) {

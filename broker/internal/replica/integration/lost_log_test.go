@@ -110,7 +110,7 @@ func TestBrokerStillKnowsOfLostLogAfterRestart(t *testing.T) {
 	})
 }
 
-// An empty log directory does not prove that a disk is lost. The disk may only not be mounted.
+// An empty log directory does not prove that a disk is lost. The disk may just be unmounted.
 func TestRecordsOutlastAStartWithoutAnyDisk(t *testing.T) {
 	inCluster(t, topicConfig(), func(t *testing.T, tc *testCluster) {
 		tc.produce(5)
