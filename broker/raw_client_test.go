@@ -88,7 +88,8 @@ func (c *rawClient) produceBatch(topic string, partition int32, batch []byte) er
 	return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
 }
 
-// fetch returns the batches at the start of a partition, and the partition's error.
+// fetch returns the batches at the start of a partition, and the partition's error. It waits for either, because a
+// recovered log may have to be synced before its high watermark advances.
 func (c *rawClient) fetch(topic string, partition int32) ([]byte, error) {
 	c.t.Helper()
 	p := kmsg.NewFetchRequestTopicPartition()
@@ -97,7 +98,8 @@ func (c *rawClient) fetch(topic string, partition int32) ([]byte, error) {
 	t.Topic, t.TopicID = topic, c.topicID(topic)
 	t.Partitions = append(t.Partitions, p)
 	req := kmsg.NewPtrFetchRequest()
-	req.MaxBytes = 1 << 20
+	req.MinBytes, req.MaxBytes = 1, 1<<20
+	req.MaxWaitMillis = int32(must.Timeout.Milliseconds())
 	req.SessionEpoch = -1
 	req.Topics = append(req.Topics, t)
 	resp := sendRequest[*kmsg.FetchResponse](c, req)
