@@ -250,7 +250,9 @@ func TestGroupLagMetricsMatchCommits(t *testing.T) {
 	s.want(1, "moldau_group_state", "group", crashGroup, "state", "Empty")
 	s.want(0, "moldau_group_members", "group", crashGroup)
 	s.want(1, "kafka_coordinator_group_groupmetadatamanager_numgroupsempty")
-	s.want(50, "kafka_server_group_coordinator_metrics_num_partitions", "state", "active")
+	must.Eventually(t, "the coordinator has loaded all its partitions", func() bool {
+		return n.scrape().value("kafka_server_group_coordinator_metrics_num_partitions", "state", "active") == 50
+	})
 }
 
 func offsetsOf(topic string, offset int64) kadm.Offsets {

@@ -401,6 +401,18 @@ func TestConsumeGroupMembersSplitPartitions(t *testing.T) {
 	for _, m := range members {
 		go func() { done <- m.run(ctx, "consume", "t", "-g", "g") }()
 	}
+	// A member that is interrupted while it starts returns an error.
+	adm := kadm.NewClient(b.Client())
+	must.Eventually(t, "both members have partitions", func() bool {
+		described, _ := adm.DescribeGroups(ctx, "g")
+		assigned := 0
+		for _, m := range described["g"].Members {
+			if a, ok := m.Assigned.AsConsumer(); ok && len(a.Topics) > 0 {
+				assigned++
+			}
+		}
+		return assigned == len(members)
+	})
 	const n = 400
 	both := func() string { return members[0].out.String() + members[1].out.String() }
 	for i := range n {
