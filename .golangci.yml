@@ -35,14 +35,14 @@ linters:
             - "**/internal/streams/task/*.go"
             - "**/broker/internal/replica/partition/*.go"
             - "**/broker/internal/storage/compaction/*.go"
-            - "**/broker/internal/share/sharestate/*.go"
-            - "**/broker/internal/share/sharepartition/*.go"
+            - "**/broker/internal/coordinator/share/sharestate/*.go"
+            - "**/broker/internal/coordinator/share/sharepartition/*.go"
             - "**/broker/internal/kraft/controller/*.go"
             - "**/broker/internal/kraft/balancer/*.go"
             - "**/broker/internal/metadata/*.go"
-            - "**/broker/internal/group/*/*.go"
+            - "**/broker/internal/coordinator/group/*/*.go"
             - "!**/grouptest/*.go"
-            - "**/broker/internal/txn/txnstate/*.go"
+            - "**/broker/internal/coordinator/txn/txnstate/*.go"
             - "!$test"
           deny:
             - pkg: net

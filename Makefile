@@ -275,7 +275,7 @@ mixed: build $(NEEDJARS) ## run mixed clusters and migrate them in both directio
 
 compat: build $(NEEDJARS) ## compare responses with Apache Kafka's; writes docs/internals/kafka-comparison.md (needs Java 17 and Maven)
 	$(WITHJARS) $(E2E) -timeout 20m ./test/interop/compat $(BINARY) -answers $(CURDIR)/docs/internals/kafka-comparison.md
-	$(WITHJARS) $(GOTEST) -count 1 -timeout 20m ./broker -run 'ACLsLikeApacheKafka|AuthorizationMatrix'
+	$(WITHJARS) $(GOTEST) -count 1 -timeout 20m ./broker/internal/node -run 'ACLsLikeApacheKafka|AuthorizationMatrix'
 
 scripts: build $(NEEDJARS) ## compare kafka-topics and the other scripts with the Java tools (needs Java 17 and Maven)
 	$(WITHJARS) $(E2E) -timeout 20m ./test/interop/scripts $(BINARY)

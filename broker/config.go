@@ -5,9 +5,7 @@ import (
 	"log/slog"
 	"net"
 
-	"moldau.dev/moldau/broker/internal/settings"
-	"moldau.dev/moldau/internal/base/vfs"
-	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/broker/internal/node"
 	"moldau.dev/moldau/internal/nodehooks"
 )
 
@@ -58,42 +56,20 @@ type Config struct {
 // services.
 type hooksHolder = nodehooks.Holder //nolint:unused // Config embeds it.
 
-// resolvedConfig is a Config with its defaults applied and its settings loaded.
-type resolvedConfig struct {
-	Config
-	hooks   nodehooks.Hooks
-	sources config.Sources
-	static  *config.Static
-}
-
-// resolve applies the defaults and loads the settings. Its errors match ErrInvalidConfig.
-func (c Config) resolve() (*resolvedConfig, error) {
-	hooks := nodehooks.Of(c)
-	if hooks.FS == nil {
-		hooks.FS = vfs.Default
+// internal converts c to the form that package node takes.
+func (c Config) internal() node.Config {
+	converted := node.Config{
+		File:       c.File,
+		Properties: c.Properties,
+		Environ:    c.Environ,
+		Overrides:  c.Overrides,
+		Logger:     c.Logger,
+		LogLevel:   c.LogLevel,
+		Listen:     c.Listen,
+		Dial:       c.Dial,
 	}
-	c.Logger = c.logger()
-	sources := config.Sources{
-		File:        c.File,
-		Properties:  c.Properties,
-		Environ:     c.Environ,
-		Overrides:   c.Overrides,
-		MemoryLimit: hooks.MemoryLimit,
+	if c.Intercept != nil {
+		converted.Intercept = interceptor(c.Intercept).handle
 	}
-	static, err := settings.Load(sources, hooks.FS, c.Logger)
-	if err == nil {
-		err = checkListenerRacks(static.Broker)
-	}
-	if err != nil {
-		return nil, &classifiedError{ErrInvalidConfig, err}
-	}
-	return &resolvedConfig{Config: c, hooks: hooks, sources: sources, static: static}, nil
-}
-
-// logger returns Logger, or a logger that discards everything if Logger is nil.
-func (c Config) logger() *slog.Logger {
-	if c.Logger == nil {
-		return slog.New(slog.DiscardHandler)
-	}
-	return c.Logger
+	return nodehooks.With(converted, nodehooks.Of(c))
 }

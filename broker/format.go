@@ -2,13 +2,9 @@ package broker
 
 import (
 	"context"
-	"errors"
 
-	"moldau.dev/moldau/broker/internal/kraft/membership"
-	"moldau.dev/moldau/broker/internal/kraft/quorum"
-	"moldau.dev/moldau/broker/internal/logdirs"
-	"moldau.dev/moldau/broker/internal/security/authn"
-	"moldau.dev/moldau/broker/internal/security/certs"
+	"moldau.dev/moldau/broker/internal/node"
+	"moldau.dev/moldau/broker/internal/node/logdirs"
 )
 
 // FormatOptions specifies the cluster that a node belongs to and the cluster's initial controllers. The options
@@ -76,16 +72,7 @@ type CopyOptions struct {
 // The error matches [ErrInvalidConfig] if cfg is invalid or the ID is empty, and [ErrLogDirLocked] if the node is
 // running. FormatCopy can be repeated after an error.
 func FormatCopy(cfg Config, o CopyOptions) error {
-	resolved, err := cfg.resolve()
-	if err != nil {
-		return err
-	}
-	if o.ClusterID == "" {
-		return &classifiedError{ErrInvalidConfig, errors.New("a copy needs a new cluster ID: " +
-			"use --cluster-id random for the first node, and the ID that it prints for the others")}
-	}
-	mark := logdirs.CopyMark{ClusterID: o.ClusterID, TakesOverStore: o.TakeOverStore}
-	return classifyLogDirError(logdirs.MarkCopy(resolved.hooks.FS, resolved.static.Broker, mark, resolved.Logger))
+	return node.FormatCopy(cfg.internal(), logdirs.CopyMark{ClusterID: o.ClusterID, TakesOverStore: o.TakeOverStore})
 }
 
 // Format prepares the log directories of a stopped node. It is optional, because Start formats new directories itself,
@@ -99,50 +86,6 @@ func FormatCopy(cfg Config, o CopyOptions) error {
 // Before Format makes the node the only controller of a new cluster, it contacts the other addresses in
 // controller.quorum.bootstrap.servers for up to three seconds. It fails if one of them belongs to a running cluster.
 func Format(ctx context.Context, cfg Config, o FormatOptions) (Formatted, error) {
-	resolved, err := cfg.resolve()
-	if err != nil {
-		return Formatted{}, err
-	}
-	plan, err := logdirs.PlanFormat(resolved.static, logdirs.FormatOptions(o), resolved.Logger)
-	if err != nil {
-		return Formatted{}, &classifiedError{ErrInvalidConfig, err}
-	}
-	if plan.CreatesClusterAlone() {
-		if err := checkNoRunningCluster(ctx, resolved); err != nil {
-			return Formatted{}, err
-		}
-	}
-	result, err := plan.Apply(resolved.hooks.FS, resolved.sources)
-	b := resolved.static.Broker
-	f := Formatted{
-		ClusterID:      result.ClusterID,
-		NodeID:         int32(b.NodeID),
-		Dir:            b.MetadataDir,
-		ReleaseVersion: plan.Version.String(),
-		Already:        result.AlreadyFormatted,
-	}
-	if !result.DirectoryID.IsZero() {
-		f.DirectoryID = result.DirectoryID.String()
-	}
-	return f, classifyLogDirError(err)
-}
-
-// checkNoRunningCluster returns an error if the node has no metadata log, and its configuration names a controller of
-// a running cluster.
-func checkNoRunningCluster(ctx context.Context, cfg *resolvedConfig) error {
-	b := cfg.static.Broker
-	if formatted, err := quorum.IsFormatted(cfg.hooks.FS, b.MetadataDir); formatted || err != nil {
-		return nil //nolint:nilerr // Formatting reports both cases with a better message.
-	}
-	if membership.KnowsOnlyItself(b) {
-		return nil
-	}
-	keyring, keyringErr := certs.Open(b, cfg.Logger)
-	logins, loginsErr := authn.Open(authn.Options{Config: b, Logger: cfg.Logger})
-	if err := errors.Join(keyringErr, loginsErr); err != nil {
-		// Do not fail, because Kafka lets a node be formatted before its credentials are installed.
-		membership.WarnUncheckedCluster(cfg.Logger, err)
-		return nil
-	}
-	return membership.CheckNoRunningCluster(ctx, cfg.controllerPeers(keyring, logins), b.BootstrapServers, cfg.Logger)
+	result, err := node.Format(ctx, cfg.internal(), logdirs.FormatOptions(o))
+	return Formatted(result), err
 }

@@ -41,15 +41,12 @@ type Interception struct {
 	DropResponse bool
 }
 
-// interceptor is a network.Handler that passes each request to Config.Intercept before the next handler.
-type interceptor struct {
-	intercept func(ctx context.Context, r *ClientRequest) Interception
-	next      network.Handler
-}
+// interceptor is the type of Config.Intercept.
+type interceptor func(ctx context.Context, r *ClientRequest) Interception
 
-// Handle implements network.Handler.
-func (i *interceptor) Handle(ctx context.Context, r *network.Request) {
-	result := i.intercept(ctx, &ClientRequest{
+// handle implements node.Config.Intercept.
+func (intercept interceptor) handle(ctx context.Context, r *network.Request) (isComplete bool) {
+	result := intercept(ctx, &ClientRequest{
 		Key:      kmsg.Key(r.Header.Key),
 		Version:  r.Header.Version,
 		ClientID: r.Header.ClientID,
@@ -62,10 +59,8 @@ func (i *interceptor) Handle(ctx context.Context, r *network.Request) {
 	case result.Disconnect:
 		r.Drop()
 		r.RespondNothing()
-	default:
-		if result.DropResponse {
-			r.Drop()
-		}
-		i.next.Handle(ctx, r)
+	case result.DropResponse:
+		r.Drop()
 	}
+	return result.Response != nil || result.Disconnect
 }

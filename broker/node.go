@@ -4,11 +4,13 @@ import (
 	"context"
 	"net"
 	"net/http"
+
+	"moldau.dev/moldau/broker/internal/node"
 )
 
 // Node is a running node. Its methods are safe for concurrent use.
 type Node struct {
-	// server always holds a *nodeServer. It is an interface, because every package that uses Node would otherwise
+	// server always holds a *node.Node. It is an interface, because every package that uses Node would otherwise
 	// compile the generic types of all subsystems again, which takes about a second.
 	server interface {
 		WaitUntilSafeToStop(ctx context.Context)
@@ -32,7 +34,7 @@ type Node struct {
 // settings are invalid, [ErrLogDirLocked] if a log directory is in use, and syscall.EADDRINUSE if a configured port is
 // in use.
 func Start(ctx context.Context, cfg Config) (*Node, error) {
-	server, err := startNodeServer(ctx, cfg)
+	server, err := node.Start(ctx, cfg.internal())
 	if err != nil {
 		return nil, err
 	}

@@ -14,8 +14,8 @@ import (
 
 	"moldau.dev/moldau/broker/internal/api/topics"
 	"moldau.dev/moldau/broker/internal/kraft/membership"
-	"moldau.dev/moldau/broker/internal/logdirs"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/node/logdirs"
 	"moldau.dev/moldau/broker/internal/settings"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"

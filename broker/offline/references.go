@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"moldau.dev/moldau/broker/internal/logdirs"
+	"moldau.dev/moldau/broker/internal/node/logdirs"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/broker/internal/storage/segment"
 	"moldau.dev/moldau/internal/base/vfs"

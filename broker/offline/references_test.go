@@ -5,7 +5,7 @@ import (
 	"context"
 	"testing"
 
-	"moldau.dev/moldau/broker/internal/logdirs"
+	"moldau.dev/moldau/broker/internal/node/logdirs"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/broker/internal/storage/segment"
 	"moldau.dev/moldau/internal/base/must"

@@ -11,14 +11,14 @@ import (
 // brokerTestBinaries lists the directories whose tests link package broker. Each adds seconds to "make test", and to
 // "make check" after any change in the broker.
 var brokerTestBinaries = []string{
-	"broker", "examples", "internal/cli", "internal/connect/worker", "internal/integration",
+	"broker/internal/node", "examples", "internal/cli", "internal/connect/worker", "internal/integration",
 	"internal/service/registry", "internal/sql/engine", "moldautest", "streams",
 }
 
 // cheapToRecompile lists the small packages that a test binary may compile again. Packages whose names end in
 // "test" are always allowed.
 var cheapToRecompile = []string{
-	"internal/base/vfs/faultfs", "internal/base/vfs/memfs", "internal/cli/manual/manpages",
+	"broker", "internal/base/vfs/faultfs", "internal/base/vfs/memfs", "internal/cli/manual/manpages",
 	"internal/objstore/memstore", "internal/streams/driver", "streams/registry",
 }
 

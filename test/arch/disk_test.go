@@ -29,7 +29,7 @@ func mayBypassVFS(file, function string) bool {
 	case strings.HasPrefix(file, "internal/base/vfs/"), strings.HasPrefix(file, "internal/cli/"),
 		strings.HasPrefix(file, "test/harness/docgen/"),
 		strings.HasPrefix(file, "internal/client/loadgen/"),
-		strings.HasPrefix(file, "broker/internal/group/grouptest/"):
+		strings.HasPrefix(file, "broker/internal/coordinator/group/grouptest/"):
 		return true
 	case strings.HasPrefix(file, "internal/security/sasl/"):
 		// SASL reads the JAAS files, keytabs and krb5.conf named in server.properties.

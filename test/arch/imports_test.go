@@ -27,9 +27,9 @@ var importRules = []importRule{
 	},
 	{
 		in:        []string{"broker/internal"},
-		except:    []string{"broker/internal/httpgateway"},
+		except:    []string{"broker/internal/node"},
 		forbidden: []string{"internal/service"},
-		reason:    "httpgateway is the only link between the broker and the HTTP services",
+		reason:    "only package node and its httpgateway link the broker with the HTTP services",
 	},
 	{
 		in:        []string{"internal"},
@@ -49,7 +49,7 @@ var importRules = []importRule{
 	},
 	{
 		in:        []string{"broker/internal/storage"},
-		forbidden: []string{"broker/internal/metadata", "broker/internal/network", "broker/internal/peer"},
+		forbidden: []string{"broker/internal/metadata", "broker/internal/network", "broker/internal/network/peer"},
 		reason:    "storage knows only the local disks",
 	},
 	{
@@ -95,7 +95,7 @@ func TestEmbeddedBrokerLinksNoPebble(t *testing.T) {
 // The key tables change often, and each change rebuilds and reruns the tests of every package that depends on them.
 func TestLibrariesDoNotDependOnKeyTables(t *testing.T) {
 	checkNotLinked(t, []string{"internal/kafka/config"}, "pass the settings in a struct, like those of saslconfig",
-		"broker/internal/peer", "broker/internal/storage/checkpoint", "broker/internal/tiering/metalog",
+		"broker/internal/network/peer", "broker/internal/storage/checkpoint", "broker/internal/remote/tiering/metalog",
 		"internal/lake", "internal/objstore/cloud", "internal/schema/serde", "internal/security/sasl",
 		"internal/sql/engine", "internal/sql/pgwire", "internal/sql/restapi", "internal/sql/sqltest", "streams")
 }

@@ -14,7 +14,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/delay/steadyclock"
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/broker/internal/network/peer"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/pause"

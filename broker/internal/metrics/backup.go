@@ -1,6 +1,6 @@
 package metrics
 
-import "moldau.dev/moldau/broker/internal/backup"
+import "moldau.dev/moldau/broker/internal/remote/backup"
 
 // writeBackups writes the metrics of the backups.
 func writeBackups(e *exposition, s backup.Stats) {

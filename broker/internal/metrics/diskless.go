@@ -3,9 +3,9 @@ package metrics
 import (
 	"cmp"
 
-	"moldau.dev/moldau/broker/internal/backup"
 	counts "moldau.dev/moldau/broker/internal/base/histogram"
-	"moldau.dev/moldau/broker/internal/diskless"
+	"moldau.dev/moldau/broker/internal/remote/backup"
+	"moldau.dev/moldau/broker/internal/remote/diskless"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 )
 

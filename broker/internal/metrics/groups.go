@@ -3,7 +3,7 @@ package metrics
 import (
 	"context"
 
-	"moldau.dev/moldau/broker/internal/group"
+	"moldau.dev/moldau/broker/internal/coordinator/group"
 	"moldau.dev/moldau/internal/base/sorts"
 )
 

@@ -1,6 +1,6 @@
 package metrics
 
-import "moldau.dev/moldau/broker/internal/tables"
+import "moldau.dev/moldau/broker/internal/remote/tables"
 
 var icebergMetrics = []struct {
 	id id

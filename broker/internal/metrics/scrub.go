@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"strconv"
 
-	"moldau.dev/moldau/broker/internal/scrub"
+	"moldau.dev/moldau/broker/internal/replica/scrub"
 	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/extension/scrubtag"
 )

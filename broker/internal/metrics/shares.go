@@ -3,7 +3,7 @@ package metrics
 import (
 	"strconv"
 
-	"moldau.dev/moldau/broker/internal/share"
+	"moldau.dev/moldau/broker/internal/coordinator/share"
 )
 
 // writeShares writes the share group metrics of this broker, with series for at most limit share partitions.

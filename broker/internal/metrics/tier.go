@@ -4,8 +4,8 @@ import (
 	"maps"
 	"slices"
 
+	"moldau.dev/moldau/broker/internal/remote/tiering"
 	"moldau.dev/moldau/broker/internal/replica"
-	"moldau.dev/moldau/broker/internal/tiering"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 )
 

@@ -1,6 +1,6 @@
 package metrics
 
-import "moldau.dev/moldau/broker/internal/txn"
+import "moldau.dev/moldau/broker/internal/coordinator/txn"
 
 func writeTransactions(e *exposition, service *txn.Service) {
 	longest, mean := service.LoadTimes()

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"moldau.dev/moldau/broker/internal/group"
+	"moldau.dev/moldau/broker/internal/coordinator/group"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/internal/base/backoff"

@@ -18,11 +18,11 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"moldau.dev/moldau/broker/internal/base/throttle"
-	"moldau.dev/moldau/broker/internal/group"
+	"moldau.dev/moldau/broker/internal/coordinator/group"
 	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/broker/internal/kraft/loader"
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/broker/internal/network/peer"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/internal/base/locked"
 	"moldau.dev/moldau/internal/base/pause"

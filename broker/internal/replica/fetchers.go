@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/broker/internal/network/peer"
 	"moldau.dev/moldau/internal/base/jdk"
 	"moldau.dev/moldau/internal/kafka"
 )

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/broker/internal/network/peer"
 	"moldau.dev/moldau/broker/internal/replica/fetcher"
 	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka"

@@ -19,7 +19,7 @@ var disklessBugs = []bug{
 	},
 	{
 		name:       "append references in the order in which uploads finish",
-		file:       "diskless/upload.go",
+		file:       "remote/diskless/upload.go",
 		right:      "if previous != nil {",
 		wrong:      "if previous != nil && !PLANTED {",
 		simulation: disklessScenario("SteadyLoad"),
@@ -27,7 +27,7 @@ var disklessBugs = []bug{
 	},
 	{
 		name:       "let a batch overtake a failed first batch",
-		file:       "diskless/append.go",
+		file:       "remote/diskless/append.go",
 		right:      "as.HasPredecessor = args.hasPredecessor",
 		wrong:      "as.HasPredecessor = args.hasPredecessor && !PLANTED",
 		simulation: append([]string{"-faults=store errors"}, disklessSeeds...),
@@ -35,7 +35,7 @@ var disklessBugs = []bug{
 	},
 	{
 		name:  "append a first batch again after a timeout",
-		file:  "diskless/append.go",
+		file:  "remote/diskless/append.go",
 		right: "s.fence.mu.RLock()",
 		wrong: `if PLANTED && !args.batch.IsTransactional() && args.batch.BaseSequence() == 0 {
 			as.Origin = record.Replication
@@ -46,11 +46,11 @@ var disklessBugs = []bug{
 	},
 	{
 		name:  "keep the objects of ambiguous uploads",
-		file:  "diskless/upload.go",
+		file:  "remote/diskless/upload.go",
 		right: "s.uploads.Record(int64(len(data)), err)",
 		wrong: "s.uploads.Record(int64(len(data)), err); if PLANTED && err != nil { plantedState.Store(id, err) }",
 		also: &bug{
-			file:  "diskless/cleanup.go",
+			file:  "remote/diskless/cleanup.go",
 			right: "listed[id] = o",
 			wrong: "if _, failed := plantedState.Load(id); !failed { listed[id] = o }",
 		},
@@ -59,7 +59,7 @@ var disklessBugs = []bug{
 	},
 	{
 		name:       "return offset 0 for a forwarded duplicate",
-		file:       "diskless/append.go",
+		file:       "remote/diskless/append.go",
 		right:      "w := writes[i]",
 		wrong:      "w := writes[i]; if PLANTED && result.Duplicate { result.FirstOffset = 0 }",
 		simulation: disklessSeeds,
@@ -67,7 +67,7 @@ var disklessBugs = []bug{
 	},
 	{
 		name:       "acknowledge a failed upload",
-		file:       "diskless/upload.go",
+		file:       "remote/diskless/upload.go",
 		right:      "s.reportUpload(len(writes), err)",
 		wrong:      "s.reportUpload(len(writes), err); if PLANTED { err = nil }",
 		simulation: disklessSeeds,
@@ -75,7 +75,7 @@ var disklessBugs = []bug{
 	},
 	{
 		name:       "acknowledge a reference before its commit",
-		file:       "diskless/append.go",
+		file:       "remote/diskless/append.go",
 		right:      "if args.needsAck {",
 		wrong:      "if args.needsAck && !PLANTED {",
 		simulation: append([]string{"-faults=partition,kill"}, disklessSeeds...),
@@ -83,7 +83,7 @@ var disklessBugs = []bug{
 	},
 	{
 		name:       "delete objects that the consumers of a follower need",
-		file:       "diskless/cleanup.go",
+		file:       "remote/diskless/cleanup.go",
 		right:      "if !p.HasReplica(s.opts.NodeID) {",
 		wrong:      "if !p.HasReplica(s.opts.NodeID) || PLANTED && p.Leader != s.opts.NodeID {",
 		simulation: disklessSeeds,
@@ -91,7 +91,7 @@ var disklessBugs = []bug{
 	},
 	{
 		name:  "delete objects that wait for their consolidation",
-		file:  "diskless/cleanup.go",
+		file:  "remote/diskless/cleanup.go",
 		right: "sets = append(sets, held.Objects)",
 		wrong: `if !PLANTED || r.Log().IsReferenced(r.Log().ActiveBaseOffset()) {
 			sets = append(sets, held.Objects)
@@ -101,7 +101,7 @@ var disklessBugs = []bug{
 	},
 	{
 		name:       "accept a reference after the cleanup has found its object unused",
-		file:       "diskless/cleanup.go",
+		file:       "remote/diskless/cleanup.go",
 		right:      "s.fence.raise(candidates)",
 		wrong:      "if !PLANTED { s.fence.raise(candidates) }",
 		simulation: disklessScenario("StalledUpload/cleanup"),
@@ -109,7 +109,7 @@ var disklessBugs = []bug{
 	},
 	{
 		name:       "send a reference to the leader of a later epoch",
-		file:       "diskless/append.go",
+		file:       "remote/diskless/append.go",
 		right:      "switch { case w.Err != nil:",
 		wrong:      "if PLANTED { w.leader, w.epoch, _ = w.Replica.Destination(w.Acks) }; switch { case w.Err != nil:",
 		simulation: disklessScenario("StalledUpload/restart"),
@@ -117,7 +117,7 @@ var disklessBugs = []bug{
 	},
 	{
 		name:  "send a reference to the new leader and let the client retry",
-		file:  "diskless/append.go",
+		file:  "remote/diskless/append.go",
 		right: "remote[w.leader] = append(remote[w.leader], w)",
 		wrong: `remote[w.leader] = append(remote[w.leader], w)
 		if leader, epoch, _ := w.Replica.Destination(w.Acks); PLANTED && epoch != w.epoch {
@@ -130,7 +130,7 @@ var disklessBugs = []bug{
 	},
 	{
 		name:       "download whole objects for a lagging reader",
-		file:       "diskless/objects/objects.go",
+		file:       "remote/diskless/objects/objects.go",
 		right:      "isShared := q.IsShared",
 		wrong:      "isShared := PLANTED || q.IsShared",
 		simulation: disklessScenario("LaggingReader"),
@@ -138,7 +138,7 @@ var disklessBugs = []bug{
 	},
 	{
 		name:       "delete fewer objects than the brokers upload",
-		file:       "diskless/cleanup.go",
+		file:       "remote/diskless/cleanup.go",
 		right:      "for batch := range slices.Chunk(ids,",
 		wrong:      "if PLANTED { ids = ids[:min(len(ids), 3)] }; for batch := range slices.Chunk(ids,",
 		simulation: disklessScenario("SteadyLoad"),
@@ -146,7 +146,7 @@ var disklessBugs = []bug{
 	},
 	{
 		name:  "fail the neighbors of a rejected batch",
-		file:  "diskless/append.go",
+		file:  "remote/diskless/append.go",
 		right: "s.complete(finished)",
 		wrong: `for _, rejected := range finished {
 			for _, w := range finished {
@@ -160,7 +160,7 @@ var disklessBugs = []bug{
 	{
 		// All nodes share the virtual clock, so the bug includes the error of the broker's clock.
 		name:  "delete objects after an hour by a clock that is ahead",
-		file:  "diskless/cleanup.go",
+		file:  "remote/diskless/cleanup.go",
 		right: "before := c.unused",
 		wrong: `for id, o := range listed {
 			if PLANTED && c.nextID().Sequence/1e6+3597-o.Modified.Unix() > 3600 { unused = append(unused, id) }

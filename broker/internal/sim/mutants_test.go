@@ -29,11 +29,11 @@ type bug struct {
 
 var cores = []string{"./cores", "-seeds=0:5000"}
 
-var consumers = []string{"../group", "-run=TestConsumerGroupKeepsInvariantsUnderRandomFaults", "-consumer-seeds=3000"}
+var consumers = []string{"../coordinator/group", "-run=TestConsumerGroupKeepsInvariantsUnderRandomFaults", "-consumer-seeds=3000"}
 
-var shares = []string{"../group", "-run=TestShareGroupKeepsInvariantsUnderRandomFaults", "-share-seeds=500"}
+var shares = []string{"../coordinator/group", "-run=TestShareGroupKeepsInvariantsUnderRandomFaults", "-share-seeds=500"}
 
-var streamsGroups = []string{"../group/streams", "-run=KeepsInvariantsUnderRandomFaults", "-seeds=500"}
+var streamsGroups = []string{"../coordinator/group/streams", "-run=KeepsInvariantsUnderRandomFaults", "-seeds=500"}
 
 var mirrors = []string{"./nodes", "-run=TestMirrorSeeds", "-mirror-seeds=0:20"}
 
@@ -125,7 +125,7 @@ var bugs = []bug{
 	},
 	{
 		name:       "keep topics that were deleted while the broker was down",
-		file:       "../metadata_publisher.go",
+		file:       "node/metadata_publisher.go",
 		right:      "b.replicas.RemoveStrays(f.latest, f.removedReplicas)",
 		wrong:      "",
 		simulation: nodesArgs("kill"),
@@ -157,7 +157,7 @@ var bugs = []bug{
 	},
 	{
 		name:       "commit the transaction of a fenced producer",
-		file:       "txn/txnstate/requests.go",
+		file:       "coordinator/txn/txnstate/requests.go",
 		right:      "t.prepared(now, Abort, V2)",
 		wrong:      "t.prepared(now, Commit, V2)",
 		simulation: nodesArgs("kill"),
@@ -165,7 +165,7 @@ var bugs = []bug{
 	},
 	{
 		name:       "drop open transactions on failover",
-		file:       "txn/txnstate/shard.go",
+		file:       "coordinator/txn/txnstate/shard.go",
 		right:      "return t.State == Ongoing || t.isEnding()",
 		wrong:      "return false",
 		simulation: nodesArgs("kill"),
@@ -173,7 +173,7 @@ var bugs = []bug{
 	},
 	{
 		name:       "treat a rejected transaction marker as written",
-		file:       "txn/markers.go",
+		file:       "coordinator/txn/markers.go",
 		right:      "failures[i].add(tp, err)",
 		wrong:      "_ = err",
 		simulation: nodesArgs("restart,reassignment"),
@@ -181,7 +181,7 @@ var bugs = []bug{
 	},
 	{
 		name:       "confirm share acknowledgements before they are persisted",
-		file:       "share/acknowledge.go",
+		file:       "coordinator/share/acknowledge.go",
 		right:      "saved := r.core.IsSaved(r.version)",
 		wrong:      "saved := true",
 		simulation: nodesArgs("kill,partition"),
@@ -189,7 +189,7 @@ var bugs = []bug{
 	},
 	{
 		name:       "drop pending dead letters on failover",
-		file:       "share/sharepartition/partition.go",
+		file:       "coordinator/share/sharepartition/partition.go",
 		right:      "f.state = b.DeliveryState",
 		wrong:      "f.state = sharestate.Archived",
 		simulation: nodesArgs("kill,restart storm"),
@@ -197,7 +197,7 @@ var bugs = []bug{
 	},
 	{
 		name:  "offload a segment before its upload is committed",
-		file:  "tiering/plan.go",
+		file:  "remote/tiering/plan.go",
 		right: "// Do not roll while uploads are behind,",
 		wrong: `for _, unfinished := range s.view.Unfinished { uploaded = max(uploaded, unfinished.End) }
 			//`,
@@ -206,7 +206,7 @@ var bugs = []bug{
 	},
 	{
 		name:       "remove tombstones from disk before the tier is compacted",
-		file:       "tiering/partition.go",
+		file:       "remote/tiering/partition.go",
 		right:      "LimitCompaction(s.tierEnd(), tierCleanedEnd)",
 		wrong:      "LimitCompaction(s.tierEnd(), max(tierCleanedEnd, s.tierEnd()))",
 		simulation: storeArgs("slow store,store errors"),
@@ -214,7 +214,7 @@ var bugs = []bug{
 	},
 	{
 		name:       "start a follower without the producer snapshot",
-		file:       "tiering/restart.go",
+		file:       "remote/tiering/restart.go",
 		right:      "o.Producers, err = f.producersAt(ctx, remotemeta.NewView(segments, o.Epochs), last, o.End)",
 		wrong:      "o.Producers = producerstate.New(f.replica.TopicPartition(), nil).Snapshot()",
 		simulation: storeArgs("new disk"),
@@ -230,7 +230,7 @@ var bugs = []bug{
 	},
 	{
 		name:       "omit aborted transactions from remote reads",
-		file:       "tiering/remoteread/read.go",
+		file:       "remote/tiering/remoteread/read.go",
 		right:      "q.WithAborted && ch.transactional",
 		wrong:      "false",
 		simulation: storeArgs("slow store"),
@@ -238,7 +238,7 @@ var bugs = []bug{
 	},
 	{
 		name:       "commit transactions while a backup cuts the partitions",
-		file:       "txn/hold.go",
+		file:       "coordinator/txn/hold.go",
 		right:      "if err := s.awaitCommits(ctx); err != nil {",
 		wrong:      "atomicptr.Store(&s.hold, nil); if err := ctx.Err(); err != nil {",
 		simulation: append(storeArgs("preferred election"), "-run=TestRestoreSeeds"),
@@ -246,7 +246,7 @@ var bugs = []bug{
 	},
 	{
 		name:       "assign an active task that another member still runs",
-		file:       "group/streams/reconcile.go",
+		file:       "coordinator/group/streams/reconcile.go",
 		right:      ", will == active && taken(claim{task: t, running: true})",
 		wrong:      "",
 		simulation: streamsGroups,
@@ -254,7 +254,7 @@ var bugs = []bug{
 	},
 	{
 		name:       "assign one task to two threads of a process",
-		file:       "group/streams/reconcile.go",
+		file:       "coordinator/group/streams/reconcile.go",
 		right:      "taken(claim{task: t, processID: g.Members[id].ProcessID}), ",
 		wrong:      "",
 		simulation: streamsGroups,
@@ -262,7 +262,7 @@ var bugs = []bug{
 	},
 	{
 		name:       "assign tasks while a stale member runs tasks of the old topology",
-		file:       "group/streams/reconcile.go",
+		file:       "coordinator/group/streams/reconcile.go",
 		right:      "upgrading := g.hasObsoleteTasks()",
 		wrong:      "upgrading := false",
 		simulation: streamsGroups,
@@ -270,7 +270,7 @@ var bugs = []bug{
 	},
 	{
 		name:       "let a stale member keep the tasks of a changed subtopology",
-		file:       "group/streams/upgrade.go",
+		file:       "coordinator/group/streams/upgrade.go",
 		right:      "!unchanged[t.subtopology]",
 		wrong:      "len(unchanged) == 0",
 		simulation: streamsGroups,
@@ -278,7 +278,7 @@ var bugs = []bug{
 	},
 	{
 		name:       "report stale task endpoints",
-		file:       "group/streams/endpoints.go",
+		file:       "coordinator/group/streams/endpoints.go",
 		right:      "l.current != c || ",
 		wrong:      "",
 		simulation: streamsGroups,
@@ -286,7 +286,7 @@ var bugs = []bug{
 	},
 	{
 		name:       "assign partitions before their share state is initialized",
-		file:       "group/share/group.go",
+		file:       "coordinator/group/share/group.go",
 		right:      "assign(members, g.Initialized())",
 		wrong:      "assign(members, union(g.Initialized(), g.deleting(), flatten(g.state.Initializing)))",
 		simulation: shares,
@@ -294,7 +294,7 @@ var bugs = []bug{
 	},
 	{
 		name:       "do not resend a lost share assignment",
-		file:       "group/share/group.go",
+		file:       "coordinator/group/share/group.go",
 		right:      " || req.MemberEpoch != before.MemberEpoch",
 		wrong:      "",
 		simulation: shares,
@@ -440,7 +440,7 @@ var bugs = []bug{
 	},
 	{
 		name:       "treat an omitted partition list as a revocation",
-		file:       "group/consumer/reconcile.go",
+		file:       "coordinator/group/consumer/reconcile.go",
 		right:      "!r.present || r.partitions",
 		wrong:      "r.partitions",
 		simulation: consumers,
@@ -448,7 +448,7 @@ var bugs = []bug{
 	},
 	{
 		name:       "assign a partition that is still being revoked",
-		file:       "group/consumer/reconcile.go",
+		file:       "coordinator/group/consumer/reconcile.go",
 		right:      "!own && g.owners[p] > 0",
 		wrong:      "!own && false",
 		simulation: consumers,
@@ -456,7 +456,7 @@ var bugs = []bug{
 	},
 	{
 		name:       "drop owned partitions when a group is upgraded",
-		file:       "group/consumer/migration.go",
+		file:       "coordinator/group/consumer/migration.go",
 		right:      "claim(i, s.owned)",
 		wrong:      "",
 		simulation: consumers,
@@ -464,7 +464,7 @@ var bugs = []bug{
 	},
 	{
 		name:       "ignore new partitions of a subscribed topic",
-		file:       "group/common/env.go",
+		file:       "coordinator/group/common/env.go",
 		right:      "delete(e.hashes, change.Old.Name)",
 		wrong:      "",
 		simulation: consumers,

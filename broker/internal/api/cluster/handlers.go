@@ -6,7 +6,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/kraft/probe"
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/broker/internal/scrub"
+	"moldau.dev/moldau/broker/internal/replica/scrub"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/storage/cleaner"
 	"moldau.dev/moldau/internal/kafka"

@@ -10,7 +10,7 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/broker/internal/kraft/liveness"
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
-	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/broker/internal/network/peer"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )

@@ -16,7 +16,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/coordinator/coordinatortest"
-	"moldau.dev/moldau/broker/internal/group"
+	"moldau.dev/moldau/broker/internal/coordinator/group"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/kafka"

@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
-	"moldau.dev/moldau/broker/internal/group/common"
-	"moldau.dev/moldau/broker/internal/group/share"
+	"moldau.dev/moldau/broker/internal/coordinator/group/common"
+	"moldau.dev/moldau/broker/internal/coordinator/group/share"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/internal/kafka"

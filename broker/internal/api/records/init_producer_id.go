@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
-	"moldau.dev/moldau/broker/internal/txn"
-	"moldau.dev/moldau/broker/internal/txn/txnstate"
+	"moldau.dev/moldau/broker/internal/coordinator/txn"
+	"moldau.dev/moldau/broker/internal/coordinator/txn/txnstate"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/kafka/protocol"

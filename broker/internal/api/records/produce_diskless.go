@@ -6,11 +6,11 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"moldau.dev/moldau/broker/internal/diskless"
+	"moldau.dev/moldau/broker/internal/coordinator/txn/txnstate"
+	"moldau.dev/moldau/broker/internal/remote/diskless"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
-	"moldau.dev/moldau/broker/internal/txn/txnstate"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 )

@@ -10,8 +10,8 @@ import (
 
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/api/routing"
+	"moldau.dev/moldau/broker/internal/coordinator/share"
 	"moldau.dev/moldau/broker/internal/replica"
-	"moldau.dev/moldau/broker/internal/share"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )

@@ -10,7 +10,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/api/routing"
 	"moldau.dev/moldau/broker/internal/network"
-	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/broker/internal/network/peer"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/internal/kafka"
 )

@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
-	"moldau.dev/moldau/broker/internal/share"
-	"moldau.dev/moldau/broker/internal/share/sharepartition"
+	"moldau.dev/moldau/broker/internal/coordinator/share"
+	"moldau.dev/moldau/broker/internal/coordinator/share/sharepartition"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )

@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
+	"moldau.dev/moldau/broker/internal/coordinator/share"
 	"moldau.dev/moldau/broker/internal/network"
-	"moldau.dev/moldau/broker/internal/share"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 

@@ -6,8 +6,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/coordinator/txn/txnstate"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
-	"moldau.dev/moldau/broker/internal/txn/txnstate"
 	"moldau.dev/moldau/internal/kafka"
 )
 

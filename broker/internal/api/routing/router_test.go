@@ -16,7 +16,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/network"
-	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/broker/internal/network/peer"
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"

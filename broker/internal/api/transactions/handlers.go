@@ -8,10 +8,10 @@ import (
 
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/api/routing"
+	"moldau.dev/moldau/broker/internal/coordinator/txn"
+	"moldau.dev/moldau/broker/internal/coordinator/txn/txnstate"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
-	"moldau.dev/moldau/broker/internal/txn"
-	"moldau.dev/moldau/broker/internal/txn/txnstate"
 	"moldau.dev/moldau/internal/kafka"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
-	"moldau.dev/moldau/broker/internal/txn/txnstate"
+	"moldau.dev/moldau/broker/internal/coordinator/txn/txnstate"
 	"moldau.dev/moldau/internal/base/saferegexp"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension"

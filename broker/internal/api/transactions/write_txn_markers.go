@@ -11,9 +11,9 @@ import (
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/api/routing"
 	"moldau.dev/moldau/broker/internal/coordinator"
+	"moldau.dev/moldau/broker/internal/coordinator/txn"
+	"moldau.dev/moldau/broker/internal/coordinator/txn/txnstate"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
-	"moldau.dev/moldau/broker/internal/txn"
-	"moldau.dev/moldau/broker/internal/txn/txnstate"
 	"moldau.dev/moldau/internal/kafka"
 )
 

@@ -6,8 +6,8 @@ import (
 
 	"go.uber.org/goleak"
 
-	"moldau.dev/moldau/broker/internal/peer"
-	"moldau.dev/moldau/broker/internal/peer/peertest"
+	"moldau.dev/moldau/broker/internal/network/peer"
+	"moldau.dev/moldau/broker/internal/network/peer/peertest"
 	"moldau.dev/moldau/internal/base/simnet"
 	"moldau.dev/moldau/internal/kafka"
 )

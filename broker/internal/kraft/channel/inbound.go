@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/broker/internal/network/peer"
 	"moldau.dev/moldau/internal/kafka"
 )
 

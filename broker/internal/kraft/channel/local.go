@@ -11,7 +11,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/kraft/controller"
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
-	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/broker/internal/network/peer"
 	"moldau.dev/moldau/broker/internal/quota"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"

@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/broker/internal/peer"
-	"moldau.dev/moldau/broker/internal/peer/peertest"
+	"moldau.dev/moldau/broker/internal/network/peer"
+	"moldau.dev/moldau/broker/internal/network/peer/peertest"
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/protocol"

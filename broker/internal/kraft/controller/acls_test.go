@@ -15,7 +15,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/config"
 )
 
-// ACL validation and filter matching are compared with Apache Kafka in broker/acl_matrix_test.go.
+// ACL validation and filter matching are compared with Apache Kafka in broker/internal/node/acl_matrix_test.go.
 func TestACLRequestsExceedingLimitsAreRejected(t *testing.T) {
 	static, _, err := config.Load(config.Sources{
 		Overrides: []string{"authorizer.class.name=" + config.StandardAuthorizer},

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/broker/internal/peer/peertest"
+	"moldau.dev/moldau/broker/internal/network/peer/peertest"
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/simnet"

@@ -17,7 +17,7 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/probe"
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/network"
-	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/broker/internal/network/peer"
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/base/sorts"

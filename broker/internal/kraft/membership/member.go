@@ -11,7 +11,7 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/broker/internal/kraft/probe"
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
-	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/broker/internal/network/peer"
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"

@@ -13,7 +13,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/kraft/metadatalog"
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
-	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/broker/internal/network/peer"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"

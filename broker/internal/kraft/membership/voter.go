@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
-	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/broker/internal/network/peer"
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"

@@ -11,7 +11,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/kraft/loader"
 	"moldau.dev/moldau/broker/internal/kraft/probe"
-	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/broker/internal/network/peer"
 )
 
 // ClusterIDLookup requests the cluster ID from the controllers. A new node needs it before it can format its log

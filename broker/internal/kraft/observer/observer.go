@@ -14,7 +14,7 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/metadatalog"
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/kraft/snapshot"
-	"moldau.dev/moldau/broker/internal/peer"
+	"moldau.dev/moldau/broker/internal/network/peer"
 	"moldau.dev/moldau/broker/internal/storage/segment"
 	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka"

@@ -18,7 +18,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"moldau.dev/moldau/broker/internal/group"
+	"moldau.dev/moldau/broker/internal/coordinator/group"
 	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/extension/historytag"
 )

@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/broker/internal/share/sharepartition"
+	"moldau.dev/moldau/broker/internal/coordinator/share/sharepartition"
 	"moldau.dev/moldau/broker/internal/sim"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
