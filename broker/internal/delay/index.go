@@ -88,7 +88,7 @@ func (x *index) openLocked(log *storage.Log) (err error) {
 	}
 	if x.mustRebuild || !x.matches(log) {
 		x.service.opts.Logger.Info("Rebuilding the index of a delay topic from its log", "partition", x.name.String())
-		log.SetIndexEnd(0)
+		log.Hold(storage.Index, 0)
 		if err = x.store.Clear(); err == nil {
 			x.schedule, err = schedule.Open(x.store)
 		}
@@ -140,10 +140,10 @@ func (x *index) advance(ctx context.Context) (hasAdvanced bool, err error) {
 		x.emptyAt = time.Now()
 		_, x.emptyIn, _ = x.replica.Leadership()
 		if log.HasOffloaded() && !x.mayReadTier(log) {
-			log.SetIndexEnd(log.LastStableOffset()) // Otherwise the follower would never offload again.
+			log.Hold(storage.Index, log.LastStableOffset()) // Otherwise the follower would never offload again.
 			return false, errNotOnDisk
 		}
-		log.SetIndexEnd(0)
+		log.Hold(storage.Index, 0)
 	}
 	end := log.LastStableOffset()
 	if x.schedule.Next < end {
@@ -153,7 +153,7 @@ func (x *index) advance(ctx context.Context) (hasAdvanced bool, err error) {
 		}
 	}
 	atomicptr.Store(&x.position, new(x.schedule.Position))
-	log.SetIndexEnd(x.schedule.Next)
+	log.Hold(storage.Index, x.schedule.Next)
 	return hasAdvanced, nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
@@ -130,7 +131,7 @@ func TestRecordsAtReusedOffsetsAreHeld(t *testing.T) {
 	progress := tableUpTo(20)
 	progress.LeaderEpochs = map[int32]kafka.LeaderEpoch{0: 0}
 	b.Publish(awaitTable(t, b, "events").ID, progress)
-	if got := log.TableLimit(); got != 7 {
+	if got := log.HeldFrom(storage.Table); got != 7 {
 		t.Errorf("the records from offset %d on are held, want 7", got)
 	}
 }

@@ -73,7 +73,7 @@ func (r *Replica) appendWith(
 	before := r.Log().HighWatermark()
 	epoch, err := r.checkAppend(epoch, acks)
 	if err == nil && as.Origin == record.Coordinator && batch.IsControl() {
-		err = r.checkAcceptsMarkers()
+		err = r.rules().markerErr
 	} else if err == nil {
 		err = r.CheckWritable()
 	}

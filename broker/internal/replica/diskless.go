@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/broker/internal/storage/segment"
@@ -158,4 +159,13 @@ func (r *Replica) findRemoteTimestamp(ctx context.Context, timestamp int64) (sto
 			return found, err
 		}
 	}
+}
+
+// mayLackStoredRecords reports whether the log is empty, or a restore may have replayed only a part of its journal.
+func (r *Replica) mayLackStoredRecords() bool {
+	if r.Log().Size() == 0 {
+		return true
+	}
+	restore := r.manager.Image().Restore()
+	return restore.Stage == metadata.RestoreHasTopics && restore.JournalUntilMs != 0
 }

@@ -43,8 +43,8 @@ type FetchParams struct {
 	// Rack, if not empty, is the consumer's rack. The consumer is redirected to a replica in that rack if there is one
 	// (KIP-392).
 	Rack string
-	// DisklessRack is like Rack, but applies only to diskless topics.
-	DisklessRack string
+	// RoutedRack is like Rack, but applies only to partitions with config.Mode.UploadsFirst.
+	RoutedRack string
 	// IsRouted is set if Metadata may have named this broker to the consumer as the leader of partitions that it
 	// follows (ADR 25). An in-sync follower then ignores LeaderOnly.
 	IsRouted bool
@@ -527,7 +527,7 @@ func (r *Replica) prepareRead(params FetchParams, w *FetchPartition) (f FetchRes
 			err = ErrOutsideFollowerLog // This log may only be behind.
 		}
 	}
-	if params.Rack != "" || params.DisklessRack != "" {
+	if params.Rack != "" || params.RoutedRack != "" {
 		f.ReadReplica, f.Redirected = r.redirectLocked(&params, w.Offset)
 	}
 	f.catchUp = r.catchUpOf(params.Replica)

@@ -15,7 +15,7 @@ var ErrOutsideFollowerLog error = kafka.Errorf(kerr.NotLeaderForPartition, "the 
 // actsAsLeaderLocked reports whether this replica is a follower that the consumer may take for the leader (ADR 25).
 // That remains possible after the topic has stopped being diskless, until the consumer requests metadata.
 func (r *Replica) actsAsLeaderLocked(params *FetchParams) bool {
-	return params.IsRouted && !r.core.IsLeader() && (params.Rack == "" || r.Log().Config().Tier.Diskless)
+	return params.IsRouted && !r.core.IsLeader() && (params.Rack == "" || r.Log().Mode().UploadsFirst)
 }
 
 // needsLeaderLocked reports whether only the leader may serve a fetch. A follower outside the ISR sends routed
@@ -42,13 +42,13 @@ func (r *Replica) routedError(params *FetchParams, err error) error {
 
 // redirectLocked returns the replica from which a consumer with client.rack should fetch, if that is another one.
 func (r *Replica) redirectLocked(params *FetchParams, offset kafka.Offset) (kafka.NodeID, bool) {
-	isDiskless := params.DisklessRack != "" && r.Log().Config().Tier.Diskless
+	isRouted := params.RoutedRack != "" && r.Log().Mode().UploadsFirst
 	switch leader := r.core.Registration().Leader; {
-	case r.core.IsLeader() && isDiskless:
-		return r.preferredReadReplica(params.DisklessRack, offset)
+	case r.core.IsLeader() && isRouted:
+		return r.preferredReadReplica(params.RoutedRack, offset)
 	case r.core.IsLeader() && params.Rack != "":
 		return r.preferredReadReplica(params.Rack, offset)
-	case isDiskless && leader != kafka.NoNode && !r.core.InISR(r.manager.options.NodeID):
+	case isRouted && leader != kafka.NoNode && !r.core.InISR(r.manager.options.NodeID):
 		return leader, true
 	default:
 		return kafka.NoNode, false

@@ -7,7 +7,6 @@ import (
 	"moldau.dev/moldau/broker/internal/replica/fetcher"
 	"moldau.dev/moldau/broker/internal/replica/partition"
 	"moldau.dev/moldau/broker/internal/storage"
-	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 )
@@ -163,7 +162,7 @@ func (r *Replica) truncateDiverging(
 			"leader.epoch", int32(requested.LeaderEpoch))
 	}
 	truncate := (*storage.Log).TruncateAsFollower
-	if atomicptr.Load(&r.mirrored) != nil { // A failback truncates committed records.
+	if r.rules().truncatesCommitted {
 		truncate = (*storage.Log).TruncateCommitted
 	}
 	return r.writeLog(func(l *storage.Log) error { return truncate(l, offset, requested.LeaderEpoch) })

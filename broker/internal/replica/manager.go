@@ -333,6 +333,7 @@ func (m *Manager) getOrCreateReplica(
 	}
 	r = &Replica{manager: m, topicID: topicID, core: partition.New(m.options.NodeID)}
 	atomicptr.Store(&r.log, log)
+	atomicptr.Store(&r.currentRules, &kafkaRules)
 	r.lastLogStart.Store(int64(log.LogStartOffset()))
 	r.eligible = r.isEligible
 	log.OnChange(r.recheckWaiters)
@@ -450,7 +451,7 @@ func (m *Manager) RaiseMinISR(topics []string, configFor func(topic string) *con
 }
 
 func (r *Replica) updateConfig(c *config.Topic) {
-	if c.Tier.Diskless != r.Log().Config().Tier.Diskless {
+	if c.Mode().UploadsFirst != r.Log().Mode().UploadsFirst {
 		r.markRerouted()
 	}
 	r.writeMu.RLock()

@@ -10,7 +10,6 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/storage"
-	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -19,32 +18,42 @@ import (
 // The leader of a mirrored partition gets its batches from package mirror, and refuses all others (ADR 24). Every
 // change of the topic's state begins a new leader epoch, so the state is constant within an epoch.
 
-// mirrorState returns the topic's state in the current metadata, or nil if the topic has never been mirrored.
-func (r *Replica) mirrorState() *metadata.MirroredTopic {
-	if t := r.manager.Image().MirroredTopic(r.TopicPartition().Topic); t.State != "" {
-		return new(t)
+// epochRulesOf returns the rules that the mirror state in an image sets for a partition.
+func epochRulesOf(image *metadata.Image, tp kafka.TopicPartition) *epochRules {
+	t := image.MirroredTopic(tp.Topic)
+	if t.State == "" {
+		return &kafkaRules
 	}
-	return nil
+	rules := &epochRules{
+		lead:               leadMirrored,
+		writeErr:           t.CheckWritable(tp.Topic),
+		truncatesCommitted: true,
+		needsAllReplicas:   t.State == mirrortag.Truncating,
+		// A failback truncates a log only after its local transactions have ended.
+		dropsLateMarkers: t.State.IsReadOnly() && t.State != mirrortag.Unreadable && !t.IsUntouched,
+	}
+	if t.State == mirrortag.Stopping {
+		rules.writeErr = kerr.NotLeaderForPartition // The partition is about to become writable, so clients retry.
+	}
+	if !t.EndsLocalTransactions() {
+		rules.markerErr = rules.writeErr
+	}
+	return rules
 }
 
-// lead starts a leader epoch in the log, and does the work that the topic's mirror state requires of each new leader.
-// It returns the first offset of the epoch.
-func (r *Replica) lead(epoch kafka.LeaderEpoch, mirrored *metadata.MirroredTopic) (kafka.Offset, error) {
-	r.writeMu.RLock()
-	defer r.writeMu.RUnlock()
-	log, image, tp := r.Log(), r.manager.Image(), r.TopicPartition()
-	appendsLocally := mirrored == nil || mirrored.AppendsLocally()
-	switch {
-	case mirrored == nil, appendsLocally && mirrored.OwnEpoch == 0:
-		return log.Lead(epoch)
-	case appendsLocally:
+// leadMirrored implements epochRules.lead for a topic that is or was mirrored.
+func leadMirrored(log *storage.Log, epoch kafka.LeaderEpoch, image *metadata.Image) (kafka.Offset, error) {
+	tp := log.TopicPartition()
+	t := image.MirroredTopic(tp.Topic)
+	if t.AppendsLocally() {
 		start, err := log.Lead(epoch)
-		if err != nil {
+		if err != nil || t.OwnEpoch == 0 {
 			return start, err
 		}
 		ambiguousIDs, _ := image.AmbiguousProducerIDs()
-		return start, log.EndMirroring(epoch, mirrored.OwnEpoch, mirrored.SinceMs, ambiguousIDs)
-	case mirrored.State == mirrortag.Truncating:
+		return start, log.EndMirroring(epoch, t.OwnEpoch, t.SinceMs, ambiguousIDs)
+	}
+	if t.State == mirrortag.Truncating {
 		if ends := image.MirrorDetails(tp.Topic).TruncateTo; int(tp.Partition) < len(ends) {
 			log.Follow(epoch)
 			if err := log.TruncateCommitted(ends[tp.Partition], epoch); err != nil {
@@ -53,41 +62,6 @@ func (r *Replica) lead(epoch kafka.LeaderEpoch, mirrored *metadata.MirroredTopic
 		}
 	}
 	return log.LeadMirror(epoch)
-}
-
-// CheckWritable returns an error if the partition belongs to a mirror. A caller that appends must get the leader epoch
-// first, so that the log rejects the append if the state changes in between.
-func (r *Replica) CheckWritable() error {
-	switch mirrored := atomicptr.Load(&r.mirrored); {
-	case mirrored == nil:
-		return nil
-	case mirrored.State == mirrortag.Stopping:
-		return kerr.NotLeaderForPartition // The partition is about to become writable, so clients should retry.
-	default:
-		return mirrored.CheckWritable(r.TopicPartition().Topic)
-	}
-}
-
-// checkAcceptsMarkers is like CheckWritable for the marker of a local transaction.
-func (r *Replica) checkAcceptsMarkers() error {
-	if mirrored := atomicptr.Load(&r.mirrored); mirrored != nil && mirrored.EndsLocalTransactions() {
-		return nil
-	}
-	return r.CheckWritable()
-}
-
-// MarkerError converts the error from appending a local transaction's marker, in case a failback has made the partition
-// read-only. A failback truncates a log only after its local transactions have ended. A marker that arrives later
-// therefore has no records there, and the result is nil, because an error would block the transactional ID.
-func (r *Replica) MarkerError(err error) error {
-	switch mirrored := atomicptr.Load(&r.mirrored); {
-	case mirrored == nil || !errors.Is(err, kerr.PolicyViolation):
-		return err
-	case mirrored.IsUntouched, mirrored.State == mirrortag.Unreadable, !mirrored.State.IsReadOnly():
-		return kerr.NotLeaderForPartition
-	default:
-		return nil
-	}
 }
 
 // AppendMirrored appends complete batches of the source unchanged. epoch must be a leader epoch of this node in the
@@ -166,10 +140,7 @@ func (r *Replica) ExceedsRetention(now time.Time) bool {
 
 // deletionLimit returns the offset below which records may be deleted.
 func (r *Replica) deletionLimit() kafka.Offset {
-	if tier := r.manager.tier; tier != nil && tier.HoldsLogStart(r) {
-		return r.Log().LogStartOffset()
-	}
-	return min(r.Log().HighWatermark(), r.Log().TableLimit())
+	return min(r.Log().HighWatermark(), r.Log().Limit(storage.Retention))
 }
 
 func (r *Replica) writeMirrored(epoch kafka.LeaderEpoch, write func() error) error {
@@ -196,7 +167,7 @@ func (r *Replica) CheckReplicated(epoch kafka.LeaderEpoch) error {
 	if err := cmp.Or(r.core.CheckLeader(), r.core.CheckEpoch(epoch)); err != nil {
 		return err
 	}
-	if mirrored := atomicptr.Load(&r.mirrored); mirrored != nil && mirrored.State == mirrortag.Truncating {
+	if r.rules().needsAllReplicas {
 		for _, id := range r.core.Registration().Replicas {
 			if !r.core.InISR(id) {
 				return fmt.Errorf("broker %d must truncate its replica too; start it or decommission it", id)

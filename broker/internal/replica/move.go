@@ -247,6 +247,7 @@ func (mv move) replaceLog(ctx context.Context) error {
 	r.mu.Lock() // Hold the lock so that the high watermark cannot change while the future log replaces the current log.
 	defer r.mu.Unlock()
 	next.SetHighWatermark(r.Log().HighWatermark())
+	next.InheritHolds(r.Log())
 	atomicptr.Store(&r.log, next)
 	return nil
 }

@@ -185,7 +185,7 @@ type Deletion struct {
 // all live replicas have done the same, or until the timeout passes (REQUEST_TIMED_OUT).
 func (m *Manager) DeleteRecords(ctx context.Context, timeout time.Duration, deletions []Deletion) {
 	deadline := m.now().Add(timeout)
-	m.awaitBackup(ctx, min(timeout/2, maxBackupWait), deletions)
+	m.awaitHolds(ctx, min(timeout/2, maxHoldWait), deletions)
 	for i := range deletions {
 		if d := &deletions[i]; d.Err == nil {
 			d.Err = m.deleteRecords(d)
@@ -218,26 +218,28 @@ func (m *Manager) DeleteRecords(ctx context.Context, timeout time.Duration, dele
 	}
 }
 
-// maxBackupWait limits awaitBackup. A client may close its connection long before the timeout in its request.
-const maxBackupWait = 10 * time.Second
+// maxHoldWait limits awaitHolds. A client may close its connection long before the timeout in its request.
+const maxHoldWait = 10 * time.Second
 
-// awaitBackup waits until a running backup has uploaded the records of the deletions, because the group offsets that it
-// has saved may need them. deleteRecords rejects the partitions that are still held after the timeout. Deleting their
-// records would fail the backup, so a single client could prevent all backups.
-func (m *Manager) awaitBackup(ctx context.Context, timeout time.Duration, deletions []Deletion) {
+// awaitHolds waits until no holder needs the records of the deletions. deleteRecords rejects the partitions that are
+// still held after the timeout. Deleting their records would fail a running backup, whose saved group offsets may need
+// them, so a single client could prevent all backups.
+func (m *Manager) awaitHolds(ctx context.Context, timeout time.Duration, deletions []Deletion) {
 	if m.tier == nil {
 		return
 	}
 	var replicas []*Replica
 	for _, d := range deletions {
-		if r, err := m.Replica(d.TopicPartition); err == nil && d.Err == nil && m.tier.HoldsLogStart(r) {
+		if r, err := m.Replica(d.TopicPartition); err == nil && d.Err == nil && r.isDeletionHeld() {
 			replicas = append(replicas, r)
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	m.tier.AwaitBackup(ctx, replicas...)
+	m.tier.AwaitRelease(ctx, replicas...)
 }
+
+func (r *Replica) isDeletionHeld() bool { return r.Log().Limit(storage.Deletion) != storage.NoLimit }
 
 func (m *Manager) deleteRecords(d *Deletion) error {
 	r, err := m.Replica(d.TopicPartition)
@@ -258,7 +260,7 @@ func (m *Manager) deleteRecords(d *Deletion) error {
 		return kafka.Errorf(kerr.OffsetOutOfRange, "cannot delete the records of %v below %d: the high watermark is %d",
 			d.TopicPartition, d.Offset, r.Log().HighWatermark())
 	}
-	if m.tier != nil && m.tier.HoldsLogStart(r) {
+	if r.isDeletionHeld() {
 		return kafka.Errorf(kerr.RequestTimedOut, "a backup has not uploaded the records of %v yet", d.TopicPartition)
 	}
 	if err := r.writeLog(func(l *storage.Log) error { return l.IncrementLogStartOffset(d.Offset) }); err != nil {

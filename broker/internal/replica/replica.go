@@ -9,7 +9,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/base/purgatory"
-	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/replica/fetchsession"
 	"moldau.dev/moldau/broker/internal/replica/fetchstats"
 	"moldau.dev/moldau/broker/internal/replica/partition"
@@ -33,8 +32,8 @@ type Replica struct {
 	// tierStart is the leader epoch in which Tier.StartFollower is replacing the log, or nil. The replica must not
 	// fetch in that epoch meanwhile, or it would lose records that it has reported to the leader.
 	tierStart atomicptr.Of[kafka.LeaderEpoch]
-	// mirrored is the topic's mirror state in the current leader epoch, or nil. It is stored with mu held.
-	mirrored atomicptr.Of[metadata.MirroredTopic]
+	// currentRules holds the rules of the current leader epoch. It is stored with mu held.
+	currentRules atomicptr.Of[epochRules]
 	// reroutedAt is the Unix time in milliseconds of the last call of markRerouted, or 0.
 	reroutedAt atomic.Int64
 	// lag is the number of offsets by which the log is behind the leader's high watermark.
@@ -86,6 +85,13 @@ func (r *Replica) writeLog(change func(*storage.Log) error) error {
 	r.writeMu.RLock()
 	defer r.writeMu.RUnlock()
 	return change(r.Log())
+}
+
+// Hold is like storage.Log.Hold, but is not lost if the replica is just moving to another log directory.
+func (r *Replica) Hold(holder storage.Holder, from kafka.Offset) {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	r.Log().Hold(holder, from)
 }
 
 // fence makes the log reject writes from leader epochs older than the given epoch.
@@ -173,18 +179,18 @@ func (r *Replica) limits() partition.Limits {
 
 // update applies the partition's metadata. It must not be called concurrently.
 func (r *Replica) update(registration partition.Registration, now time.Time, wakeups *fetchWakeups) error {
-	if registration.PartitionEpoch > 0 && r.Log().Config().Tier.Diskless {
+	if registration.PartitionEpoch > 0 && r.Log().Mode().UploadsFirst {
 		r.markRerouted()
 	}
-	mirrored := r.mirrorState()
-	end, err := r.beginEpoch(registration, mirrored)
+	rules := epochRulesOf(r.manager.Image(), r.TopicPartition())
+	end, err := r.beginEpoch(registration, rules)
 	if err != nil {
 		return err
 	}
 	r.mu.Lock()
 	begins := r.core.BeginsEpoch(registration)
 	r.core.Update(registration, end, now)
-	atomicptr.Store(&r.mirrored, mirrored)
+	atomicptr.Store(&r.currentRules, rules)
 	if begins && r.manager.tier != nil && r.Log().Config().Tier.Enabled && r.mayLackStoredRecords() {
 		r.core.Hold()
 	}
@@ -202,15 +208,15 @@ func (r *Replica) update(registration partition.Registration, now time.Time, wak
 
 // beginEpoch fences the log if the given partition metadata starts a new leader epoch. The log then rejects appends
 // from older epochs, including those that are already in progress. It returns the log end offset.
-func (r *Replica) beginEpoch(
-	registration partition.Registration, mirrored *metadata.MirroredTopic,
-) (end kafka.Offset, err error) {
+func (r *Replica) beginEpoch(registration partition.Registration, rules *epochRules) (end kafka.Offset, err error) {
 	r.mu.RLock()
 	begins := r.core.BeginsEpoch(registration)
 	r.mu.RUnlock()
 	switch {
 	case begins && registration.Leader == r.manager.options.NodeID:
-		return r.lead(registration.LeaderEpoch, mirrored)
+		r.writeMu.RLock()
+		defer r.writeMu.RUnlock()
+		return rules.lead(r.Log(), registration.LeaderEpoch, r.manager.Image())
 	case begins:
 		r.fence(registration.LeaderEpoch)
 	}

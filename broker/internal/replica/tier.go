@@ -7,7 +7,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/replica/fetcher"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/storage/segment"
@@ -39,10 +38,8 @@ type Tier interface {
 	// StartFollower makes the log continue at an offset that the leader has on disk, and then calls done. After a
 	// failure it also calls done, and the next fetch shows that the follower must try again.
 	StartFollower(r *Replica, leader kafka.NodeID, epoch kafka.LeaderEpoch, done func())
-	// HoldsLogStart reports whether a running backup needs the replica's log start offset to stay where it is.
-	HoldsLogStart(r *Replica) bool
-	// AwaitBackup returns when a running backup has the records of the replicas, or when ctx is done.
-	AwaitBackup(ctx context.Context, replicas ...*Replica)
+	// AwaitRelease returns when the Tier no longer prevents storage.Deletion in the replicas, or when ctx is done.
+	AwaitRelease(ctx context.Context, replicas ...*Replica)
 	// Wake tells the Tier that a replica waits for Replica.EndRecovery.
 	Wake()
 	// FetchMaxWait returns remote.fetch.max.wait.ms.
@@ -224,15 +221,6 @@ func (r *Replica) AwaitsRecovery() bool {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	return r.core.IsHeld()
-}
-
-// mayLackStoredRecords reports whether the log is empty, or a restore may have replayed only a part of its journal.
-func (r *Replica) mayLackStoredRecords() bool {
-	if r.Log().Size() == 0 {
-		return true
-	}
-	restore := r.manager.Image().Restore()
-	return restore.Stage == metadata.RestoreHasTopics && restore.JournalUntilMs != 0
 }
 
 // EndRecovery lets the leader of the given epoch serve requests. epochStart is the first offset of that epoch.

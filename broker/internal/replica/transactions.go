@@ -36,7 +36,7 @@ func (m *Manager) OpenTransactions() iter.Seq2[kafka.TopicPartition, producersta
 		m.runCheck(transactionCheck, func(r *Replica) bool {
 			// Read the high watermark first, because the last stable offset follows it if no transaction is open.
 			hasOpen := r.Log().HighWatermark() > r.Log().LastStableOffset()
-			if hasOpen && r.checkLeader() == nil && r.checkAcceptsMarkers() == nil {
+			if hasOpen && r.checkLeader() == nil && r.rules().markerErr == nil {
 				open = append(open, r)
 			}
 			return hasOpen && !r.isRetired()

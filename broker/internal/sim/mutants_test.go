@@ -207,8 +207,8 @@ var bugs = []bug{
 	{
 		name:       "remove tombstones from disk before the tier is compacted",
 		file:       "remote/tiering/partition.go",
-		right:      "LimitCompaction(s.tierEnd(), tierCleanedEnd)",
-		wrong:      "LimitCompaction(s.tierEnd(), max(tierCleanedEnd, s.tierEnd()))",
+		right:      "Hold(storage.TierCleaner, tierCleanedEnd)",
+		wrong:      "Hold(storage.TierCleaner, max(tierCleanedEnd, s.tierEnd()))",
 		simulation: storeArgs("slow store,store errors"),
 		violation:  "latest value",
 	},

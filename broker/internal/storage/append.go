@@ -78,8 +78,8 @@ func (l *Log) validate(b record.Batch, origin record.Origin, nowMs int64) (recor
 	v.Topic = l.name
 	v.NowMs = nowMs
 	v.Origin = origin
-	if origin == record.Coordinator && s.config.Queue.IsDelayTopic() {
-		v.MaxMessageBytes = 0 // An outbox is larger than the records in it.
+	if origin == record.Coordinator && s.mode.HasReceipts {
+		v.MaxMessageBytes = 0
 	}
 	result, err := v.Validate(b)
 	if err != nil {
@@ -263,7 +263,7 @@ func (l *Log) appendLocked(batches []byte, nowMs int64) error {
 // applyBatchLocked updates the leader epoch cache, the producer state and the transaction index for a batch that has
 // been written.
 func (l *Log) applyBatchLocked(b record.Batch, s *segment.Segment) error {
-	l.recordEpoch(b)
+	l.epochs.Observe(b.LeaderEpoch(), b.BaseOffset())
 	if !b.HasProducerID() {
 		return nil
 	}
@@ -307,4 +307,12 @@ func (l *Log) duplicateInfoLocked(d *producerstate.BatchMeta, stamped bool) Appe
 		info.LogAppendTime = d.Timestamp
 	}
 	return info
+}
+
+// NextSequence returns the sequence number that a producer's next batch must have. It returns 0 and false if the log
+// knows no batch of that producer epoch.
+func (l *Log) NextSequence(id kafka.ProducerID, epoch kafka.ProducerEpoch) (int32, bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.producers.NextSequence(id, epoch)
 }

@@ -51,15 +51,10 @@ func (l *Log) backlogLocked() (compaction.Backlog, error) {
 	if err != nil {
 		return compaction.Backlog{}, l.readError(err)
 	}
-	limit, obstacle := l.LastStableOffset(), compaction.Unstable
-	if uploaded := l.tierLimit(l.cleanLimit.Load()); uploaded < limit {
-		limit, obstacle = uploaded, compaction.NotUploaded
-	}
-	if first, ok := l.FirstReference(); ok && first < limit {
-		limit, obstacle = first, compaction.NotUploaded
-	}
-	if inTable := l.TableLimit(); inTable < limit {
-		limit, obstacle = inTable, compaction.NotInTable
+	limit, obstacle := l.limit(Compaction | LocalCompaction)
+	if stable := l.LastStableOffset(); stable <= limit {
+		limit = stable
+		obstacle = compaction.Unstable
 	}
 	backlog := compaction.ComputeBacklog(segments, firstDirty, limit, c, l.dir.env.nowMs())
 	if backlog.Obstacle == compaction.Unstable {
@@ -181,7 +176,7 @@ func (c *cleaning) beginPass() error {
 	if err != nil || backlog.DirtyBytes == 0 {
 		return err
 	}
-	deletesEnd := c.log.tierLimit(c.log.deletesLimit.Load())
+	deletesEnd := c.log.Limit(LocalTombstones)
 	if c.options.KeepDeletes {
 		deletesEnd = 0
 	}
@@ -191,8 +186,8 @@ func (c *cleaning) beginPass() error {
 		Producers:              c.log.producers.LastRecords(c.log.HighWatermark()),
 		NowMs:                  c.log.dir.env.nowMs(),
 		DeleteRetentionMs:      c.log.Config().DeleteRetentionMs,
-		DeletesEnd:             min(deletesEnd, c.log.IndexLimit()),
-		IsDelayTopic:           c.log.Config().Queue.IsDelayTopic(),
+		DeletesEnd:             min(deletesEnd, c.log.Limit(Tombstones)),
+		HasReceipts:            c.log.Mode().HasReceipts,
 		IsInTier:               func(t AbortedTxn) bool { return t.LastOffset >= deletesEnd },
 		Memory:                 c.options.Memory,
 		LoadFactor:             c.options.LoadFactor,
@@ -219,9 +214,11 @@ func (c *cleaning) checkAborted(segments ...*segment.Segment) error {
 	}
 	l := c.log
 	config, list := l.Config(), l.segmentList()
-	if l.closed.Load() || l.deleted.Load() || l.truncations.Load() != c.startTruncations || !config.Cleanup.Compact ||
-		config.MinCompactionLagMs > c.minLagMs || l.AwaitsRepair() || c.pass != nil && c.pass.End() > l.TableLimit() ||
-		len(segments) > 0 && list[floorSegmentIndex(list, segments[0].BaseOffset())] != segments[0] {
+	switch {
+	case l.closed.Load(), l.deleted.Load(), l.truncations.Load() != c.startTruncations, l.AwaitsRepair(),
+		!config.Cleanup.Compact, config.MinCompactionLagMs > c.minLagMs,
+		c.pass != nil && c.pass.End() > l.Limit(Compaction),
+		len(segments) > 0 && list[floorSegmentIndex(list, segments[0].BaseOffset())] != segments[0]:
 		return ErrCleaningAborted
 	}
 	return c.ctx.Err()

@@ -260,7 +260,7 @@ func (l *Log) copyStateFrom(from *Log) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.leaderEpoch = from.leaderEpoch
-	l.mirrorEpoch.Store(from.mirrorEpoch.Load())
+	l.epochs.SetFloating(from.epochs.Floating())
 	l.producers.CopyFrom(from.producers)
 	l.updateUnstableLocked()
 	taken, err := l.snapshotLocked(l.LogEndOffset())

@@ -249,7 +249,7 @@ func (l *loader) replayEpochs() error {
 	}
 	for _, s := range l.log.segmentList() {
 		err := s.ForEachBatch(s.BaseOffset(), func(b record.Batch) (bool, error) {
-			l.log.recordEpoch(b)
+			l.log.epochs.Observe(b.LeaderEpoch(), b.BaseOffset())
 			return true, nil
 		})
 		if err != nil {
@@ -258,14 +258,6 @@ func (l *loader) replayEpochs() error {
 	}
 	l.log.epochs.TruncateFromStart(l.log.LogStartOffset())
 	return nil
-}
-
-func (l *Log) recordEpoch(b record.Batch) {
-	latest, ok := l.epochs.Latest()
-	// The epoch of a mirror's leader has no records. See LeadMirror.
-	if !ok || b.LeaderEpoch() > latest || b.LeaderEpoch() < latest && int32(latest) == l.mirrorEpoch.Load() {
-		l.epochs.Assign(b.LeaderEpoch(), b.BaseOffset())
-	}
 }
 
 // openSegments builds the segment list from the directory listing without reading the files. It skips empty segments
@@ -497,7 +489,7 @@ func (l *loader) recoverSegment(s *segment.Segment, from kafka.Offset) (segment.
 			return nil
 		}
 		done = b.NextOffset()
-		l.log.recordEpoch(b)
+		l.log.epochs.Observe(b.LeaderEpoch(), b.BaseOffset())
 		if !b.HasProducerID() {
 			return nil
 		}

@@ -43,12 +43,7 @@ type Log struct {
 	// cleaned is the offset up to which the log is compacted, or 0 if it has never been compacted.
 	cleaned atomic.Int64
 
-	// cleanLimit and deletesLimit are the arguments of LimitCompaction.
-	cleanLimit, deletesLimit atomic.Int64
-	// tableEnd and retentionTarget are the arguments of SetTableEnd and SetRetentionTarget.
-	tableEnd, retentionTarget atomic.Int64
-	// indexEnd is the argument of SetIndexEnd.
-	indexEnd atomic.Int64
+	holds holds
 	// segments is the list of segments in offset order. It is never empty and is updated by copy-on-write.
 	segments atomicptr.Of[[]*segment.Segment]
 	// truncations is incremented at the start and at the end of each truncation. It is odd while a truncation is
@@ -89,8 +84,6 @@ type Log struct {
 	epochs    *leaderepoch.Cache // epochs is the leader epoch cache. It has its own lock.
 	// leaderEpoch is the latest epoch passed to Lead or Follow. Appends for older epochs are rejected.
 	leaderEpoch kafka.LeaderEpoch
-	// mirrorEpoch is the last argument of LeadMirror, or 0 after Lead or Follow. It is read without the lock.
-	mirrorEpoch atomic.Int32
 	// idleSnapshot is the offset of the producer snapshot that was taken when the log became idle, or -1 if there is
 	// none.
 	idleSnapshot kafka.Offset
@@ -145,13 +138,15 @@ func (l *Log) Offline() error {
 // Config returns the topic configuration.
 func (l *Log) Config() *config.Topic { return atomicptr.Load(&l.settings).config }
 
+// Mode returns the mode of the current topic configuration.
+func (l *Log) Mode() config.Mode { return atomicptr.Load(&l.settings).mode }
+
 // UpdateConfig replaces the topic configuration. The new configuration applies to subsequent appends and to the records
 // that are already stored.
 func (l *Log) UpdateConfig(c *config.Topic) {
 	s := l.dir.env.settingsFor(c)
-	if current := atomicptr.Load(&l.settings); current != nil && current.config.Table.Enabled != c.Table.Enabled {
-		l.tableEnd.Store(0)
-		l.retentionTarget.Store(0)
+	if current := atomicptr.Load(&l.settings); current != nil {
+		l.holds.changeMode(current.mode, s.mode)
 	}
 	old := atomicptr.Swap(&l.settings, s)
 	if old == nil || old.hasFlushInterval() != s.hasFlushInterval() {
@@ -171,8 +166,7 @@ func (l *Log) UpdateConfig(c *config.Topic) {
 		l.syncIfDue()
 		was := old.config
 		if was.RetentionMs != c.RetentionMs || was.RetentionBytes != c.RetentionBytes || was.Cleanup != c.Cleanup ||
-			was.Tier.Enabled != c.Tier.Enabled || was.Table.Enabled != c.Table.Enabled ||
-			was.IsMirrored != c.IsMirrored {
+			was.Tier.Enabled != c.Tier.Enabled || old.mode != s.mode {
 			l.requestRetention()
 		}
 	}

@@ -10,8 +10,7 @@ import (
 )
 
 // LeadMirror is like Lead for a leader that appends the batches of another cluster with AppendAsFollower (ADR 24).
-// These batches have lower epochs, so they remove the leader's own epoch from the leader epoch cache. EndOffsetForEpoch
-// continues to respond as if that epoch began at the log end offset.
+// These batches have lower epochs, so the leader's own epoch is floating (see leaderepoch.Cache.SetFloating).
 func (l *Log) LeadMirror(epoch kafka.LeaderEpoch) (kafka.Offset, error) {
 	return l.lead(epoch, epoch)
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"math"
 	"path/filepath"
 	"slices"
 
@@ -39,23 +38,8 @@ func (l *Log) LocalLogStartOffset() kafka.Offset {
 func (l *Log) HasOffloaded() bool { return l.segmentList()[0].BaseOffset() > l.LogStartOffset() }
 
 // IsTiered reports whether package tiering manages the log. Such a log does not apply retention by itself, and is
-// compacted only as far as LimitCompaction allows.
+// compacted only as far as the holders Upload and TierCleaner allow.
 func (l *Log) IsTiered() bool { return l.Config().Tier.Enabled || l.HasOffloaded() }
-
-// LimitCompaction lets the log cleaner compact a tiered log below end, and remove tombstones and transaction markers
-// below deletesEnd. Both are 0 when the log is opened.
-func (l *Log) LimitCompaction(end, deletesEnd kafka.Offset) {
-	l.cleanLimit.Store(int64(end))
-	l.deletesLimit.Store(int64(deletesEnd))
-}
-
-// tierLimit returns the value of a limit from LimitCompaction, or no limit if the log is not tiered.
-func (l *Log) tierLimit(limit int64) kafka.Offset {
-	if !l.IsTiered() {
-		return math.MaxInt64
-	}
-	return kafka.Offset(limit)
-}
 
 // SegmentExtent describes a segment on disk.
 type SegmentExtent struct {

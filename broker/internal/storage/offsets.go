@@ -154,15 +154,7 @@ func (l *Log) incrementLogStartLocked(offset kafka.Offset) error {
 // EndOffsetForEpoch returns the largest known leader epoch that is not above epoch, and its end offset (KIP-279). If
 // there is none, it returns kafka.NoLeaderEpoch and kafka.UnknownOffset.
 func (l *Log) EndOffsetForEpoch(epoch kafka.LeaderEpoch) (kafka.LeaderEpoch, kafka.Offset) {
-	logEnd, own := l.LogEndOffset(), kafka.LeaderEpoch(l.mirrorEpoch.Load())
-	found, end := l.epochs.EndOffsetFor(epoch, logEnd)
-	if end != kafka.UnknownOffset || own == 0 || epoch < 0 || epoch > own {
-		return found, end
-	}
-	if last, ok := l.epochs.EpochForOffset(logEnd - 1); ok && epoch < own { // See LeadMirror.
-		return last, logEnd
-	}
-	return epoch, logEnd
+	return l.epochs.EndOffsetFor(epoch, l.LogEndOffset())
 }
 
 // EpochForOffset returns the leader epoch in which the record at offset was appended.
@@ -175,7 +167,8 @@ func (l *Log) EpochForOffset(offset kafka.Offset) (kafka.LeaderEpoch, bool) {
 // not need to be durable.
 func (l *Log) Lead(epoch kafka.LeaderEpoch) (start kafka.Offset, err error) { return l.lead(epoch, 0) }
 
-func (l *Log) lead(epoch, mirrorEpoch kafka.LeaderEpoch) (start kafka.Offset, err error) {
+// lead implements Lead. floating is the argument of leaderepoch.Cache.SetFloating.
+func (l *Log) lead(epoch, floating kafka.LeaderEpoch) (start kafka.Offset, err error) {
 	if err := l.ensureWritable(); err != nil {
 		return kafka.UnknownOffset, err
 	}
@@ -187,7 +180,7 @@ func (l *Log) lead(epoch, mirrorEpoch kafka.LeaderEpoch) (start kafka.Offset, er
 	l.leaderEpoch = epoch
 	start = l.LogEndOffset()
 	l.epochs.Assign(epoch, start)
-	l.mirrorEpoch.Store(int32(mirrorEpoch))
+	l.epochs.SetFloating(floating)
 	// Sync if flush.messages requires it, because records that survived a process crash may be only in the page cache.
 	l.syncIfDue()
 	return start, nil
@@ -200,7 +193,7 @@ func (l *Log) Follow(epoch kafka.LeaderEpoch) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.leaderEpoch = max(l.leaderEpoch, epoch)
-	l.mirrorEpoch.Store(0)
+	l.epochs.SetFloating(0)
 	l.epochs.TruncateFromEnd(l.LogEndOffset())
 }
 

@@ -25,7 +25,7 @@ import (
 
 // DeleteOldSegments applies retention and returns the number of deleted segments. It deletes the segments below the log
 // start offset and, with cleanup.policy=delete, those that exceed retention.bytes or retention.ms. Only committed
-// records below TableLimit are deleted. The log start offset advances to the first retained record. The files are
+// records that no holder keeps are deleted. The log start offset advances to the first retained record. The files are
 // removed after file.delete.delay.ms.
 func (l *Log) DeleteOldSegments(now time.Time) (int, error) {
 	if _, err := l.rollExpired(now); err != nil {
@@ -147,7 +147,7 @@ func (l *Log) expiredLocked(nowMs int64) (expiredSegments, error) {
 	if !l.IsTiered() {
 		l.SetRetentionTarget(old.start)
 	}
-	if limit := l.TableLimit(); limit < old.start {
+	if limit := l.Limit(Retention); limit < old.start {
 		return l.expiredBelowLocked(limit, nowMs)
 	}
 	return old, err
@@ -156,10 +156,16 @@ func (l *Log) expiredLocked(nowMs int64) (expiredSegments, error) {
 // expiredBelowLocked returns the leading segments that have expired and have no records at or above limit.
 func (l *Log) expiredBelowLocked(limit kafka.Offset, nowMs int64) (expiredSegments, error) {
 	list, c, start := l.segmentList(), l.Config(), l.LogStartOffset()
-	excess, deletes := int64(-1), c.Cleanup.Delete && !c.IsMirrored && !l.future.Load() && !l.IsTiered()
+	followsSource := l.Mode().FollowsSource
+	deletes := c.Cleanup.Delete && !followsSource && !l.future.Load() && !l.IsTiered()
+	excess := int64(-1)
 	if deletes && c.RetentionBytes >= 0 {
 		excess = l.Size() - c.RetentionBytes
 	}
+	// Differs from Kafka: on a full disk the active segment is also deleted if all its records are below the log
+	// start offset, because the user deleted them to free space. In a mirrored log, no retention would do that.
+	isUrgent := followsSource || l.dir.isFull()
+	deletesActive := c.Cleanup.Delete && isUrgent
 	old := expiredSegments{excess: excess}
 	for i, s := range list {
 		end := l.LogEndOffset()
@@ -172,9 +178,7 @@ func (l *Log) expiredBelowLocked(limit kafka.Offset, nowMs int64) (expiredSegmen
 		}
 		excess -= s.Size()
 		switch {
-		// Differs from Kafka: on a full disk the active segment is also deleted if all its records are below the log
-		// start offset, because the user deleted them to free space. In a mirrored log, no retention would do that.
-		case end <= start && (!last || c.Cleanup.Delete && (c.IsMirrored || l.dir.isFull())):
+		case end <= start && (!last || deletesActive):
 			old.belowStart++
 		case excess >= 0:
 			old.bySize++

@@ -13,6 +13,7 @@ import (
 // immutable and shared by the logs that have the same configuration.
 type settings struct {
 	config *config.Topic
+	mode   config.Mode
 	limits segment.Limits
 	// validation holds the topic's rules for validating batches. Each append copies it and fills in Topic, NowMs and
 	// Origin.
@@ -22,6 +23,7 @@ type settings struct {
 func newSettings(c *config.Topic) *settings {
 	s := &settings{
 		config: c,
+		mode:   c.Mode(),
 		limits: segment.Limits{
 			SegmentBytes:  int64(c.SegmentBytes),
 			SegmentMs:     c.MaxSegmentMs(),
@@ -30,7 +32,7 @@ func newSettings(c *config.Topic) *settings {
 			Preallocate:   c.Preallocate,
 		},
 		validation: record.Validation{
-			Compacted:       c.Cleanup.Compact && !c.Queue.IsDelayTopic(),
+			Compacted:       c.Cleanup.Compact && !c.Mode().HasReceipts,
 			TimestampType:   record.TimestampType(c.TimestampType),
 			BeforeMaxMs:     c.TimestampBeforeMaxMs,
 			AfterMaxMs:      c.TimestampAfterMaxMs,

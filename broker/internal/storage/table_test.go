@@ -42,11 +42,11 @@ func TestRetentionKeepsRecordsThatAreNotInTheTable(t *testing.T) {
 			}
 		}
 		check("before the first report", 0, 4, true)
-		fx.l.SetTableEnd(3)
+		fx.l.Hold(Table, 3)
 		check("in the middle of a segment", 2, 3, true)
 		must.OK(fx.t, fx.l.IncrementLogStartOffset(4))
 		check("after DeleteRecords", 4, 2, true)
-		fx.l.SetTableEnd(6)
+		fx.l.Hold(Table, 6)
 		check("at the end", 6, 1, false)
 	}
 }
@@ -54,11 +54,11 @@ func TestRetentionKeepsRecordsThatAreNotInTheTable(t *testing.T) {
 func TestEnablingATableAgainForgetsItsProgress(t *testing.T) {
 	t.Parallel()
 	fx := newTableFixture(t, func(*config.Topic) {})
-	fx.l.SetTableEnd(4)
+	fx.l.Hold(Table, 4)
 	changeConfig(fx.l, func(c *config.Topic) { c.Table.Enabled = false })
-	fx.l.SetTableEnd(6) // The writer has not noticed the change yet.
+	fx.l.Hold(Table, 6) // The writer has not noticed the change yet.
 	changeConfig(fx.l, func(c *config.Topic) { c.Table.Enabled = true })
-	if got := fx.l.TableLimit(); got != 0 {
+	if got := fx.l.Limit(Retention); got != 0 {
 		t.Errorf("the limit is %d, want 0", got)
 	}
 }
@@ -71,7 +71,7 @@ func TestCompactionKeepsRecordsThatAreNotInTheTable(t *testing.T) {
 		records  int
 		obstacle compaction.Obstacle
 	}{{0, 6, compaction.NotInTable}, {5, 4, compaction.NotInTable}, {6, 2, compaction.ActiveSegment}} {
-		fx.l.SetTableEnd(step.tableEnd)
+		fx.l.Hold(Table, step.tableEnd)
 		must.OK(fx.t, fx.clean(1000, nil))
 		backlog, err := fx.l.Backlog()
 		must.OK(fx.t, err)

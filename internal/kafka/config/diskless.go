@@ -1,6 +1,7 @@
 package config
 
 import (
+	"maps"
 	"strings"
 	"time"
 )
@@ -113,14 +114,12 @@ func (b *Broker) IgnoresDisklessDefault() bool {
 // resolveDiskless makes the values v of a topic consistent, given its own overrides. A diskless topic is tiered, and a
 // topic that cannot upload segments is not diskless.
 func resolveDiskless(broker, v values, own map[string]string) {
-	_, hasTierSetting := own["remote.storage.enable"]
 	switch {
 	case !v.bool("diskless.enable"):
-	case broker.text("moldau.store.url") == "", v.bool("remote.log.copy.disable"),
-		hasTierSetting && !v.bool("remote.storage.enable"):
+	case broker.text("moldau.store.url") == "", disklessWrites.conflict(own, v) != "":
 		v["diskless.enable"] = false
 	default:
-		v["remote.storage.enable"] = true
+		maps.Copy(v, requirements[disklessWrites])
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"time"
 
-	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -175,21 +174,9 @@ func groupQueue(v values) GroupQueue {
 	}
 }
 
-// delayTopicValues holds the values that every delay topic has, whatever the broker's defaults are.
-var delayTopicValues = values{
-	"cleanup.policy":                      []string{"compact"},
-	"message.timestamp.type":              "LogAppendTime",
-	"diskless.enable":                     false,
-	"iceberg.enable":                      false,
-	"errors.deadletterqueue.group.enable": false,
-	"moldau.queue.enable":                 false,
-	"confluent.key.schema.validation":     false,
-	"confluent.value.schema.validation":   false,
-}
-
 // checkDelayTopic validates the overrides of a delay topic. Its target cannot change, because a producer's permission
 // for the target is checked when a record is scheduled.
-func checkDelayTopic(existing map[string]string, own values) error {
+func checkDelayTopic(existing, overrides map[string]string, own values) error {
 	target, _ := own[DelayTargetKey].(string)
 	switch {
 	case existing != nil && javaTrim(existing[DelayTargetKey]) != target:
@@ -200,11 +187,9 @@ func checkDelayTopic(existing map[string]string, own values) error {
 	case kafka.ValidateTopicName(target) != nil || strings.HasPrefix(target, "_"):
 		return messageError("%s must be the name of a topic, and must not begin with an underscore.", DelayTargetKey)
 	}
-	for _, key := range sorts.SortedKeys(delayTopicValues) {
-		if value, ok := own[key]; ok && format(value) != format(delayTopicValues[key]) {
-			return messageError("A delay topic always has %s=%s. Remove that setting, or set it on the target %s.",
-				key, format(delayTopicValues[key]), target)
-		}
+	if key := delayedDelivery.conflict(overrides, own); key != "" {
+		return messageError("A delay topic always has %s=%s. Remove that setting, or set it on the target %s.",
+			key, format(requirements[delayedDelivery][key]), target)
 	}
 	return nil
 }

@@ -123,7 +123,7 @@ func topicValues(broker values, topic map[string]string) values {
 		}
 	}
 	if v.text(DelayTargetKey) != "" {
-		maps.Copy(v, delayTopicValues)
+		maps.Copy(v, requirements[delayedDelivery])
 	}
 	resolveDiskless(broker, v, topic)
 	return v

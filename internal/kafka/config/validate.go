@@ -68,7 +68,7 @@ func validateTopic(broker values, existing, topic map[string]string) error {
 	if err != nil {
 		return invalidConfig(err)
 	}
-	if err := checkDelayTopic(existing, own); err != nil {
+	if err := checkDelayTopic(existing, topic, own); err != nil {
 		return invalidConfig(err)
 	}
 	v := topicValues(broker, topic)
@@ -108,7 +108,7 @@ func checkTiered(broker, v values, own map[string]string) error {
 		return messageError("Tiered Storage functionality is disabled in the broker. " +
 			"Topic cannot be configured with remote log storage.")
 	}
-	if slices.Contains(v.list("cleanup.policy"), "compact") && v.bool("remote.log.copy.disable") {
+	if slices.Contains(v.list("cleanup.policy"), "compact") && tieredCompaction.conflict(own, v) != "" {
 		return messageError("A compacted topic cannot have remote.log.copy.disable=true, because its remote records " +
 			"could no longer be compacted.")
 	}

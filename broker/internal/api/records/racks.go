@@ -30,7 +30,7 @@ func (f *fetchRequest) setRackParams(p *replica.FetchParams) {
 	}
 	// Metadata already directs a client that also states its rack in another way.
 	if f.req.Rack != "" && f.rc.Rack() == "" {
-		p.DisklessRack = f.req.Rack
+		p.RoutedRack = f.req.Rack
 	}
 }
 

@@ -29,7 +29,7 @@ func TestLibrdkafka24To27UsesClientRackInsteadOfRouting(t *testing.T) {
 		f.rc.Conn.SetSoftware("librdkafka", version)
 		var got replica.FetchParams
 		f.setRackParams(&got)
-		if got.IsRouted != isRouted || (got.DisklessRack == "") != isRouted {
+		if got.IsRouted != isRouted || (got.RoutedRack == "") != isRouted {
 			t.Errorf("%s: got %+v", version, got)
 		}
 	}

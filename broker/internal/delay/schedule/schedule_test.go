@@ -46,7 +46,7 @@ func (m *model) produce(t *rapid.T) {
 
 func (m *model) compact(deletesEnd kafka.Offset) {
 	pass := compaction.NewPass(compaction.Options{
-		FirstDirtyOffset: m.dirty, FirstUncleanableOffset: m.end, DeletesEnd: deletesEnd, IsDelayTopic: true,
+		FirstDirtyOffset: m.dirty, FirstUncleanableOffset: m.end, DeletesEnd: deletesEnd, HasReceipts: true,
 		Memory: make([]byte, 1024), LoadFactor: 0.9, NowMs: 1,
 	})
 	for _, b := range m.log {

@@ -14,6 +14,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -211,7 +212,7 @@ func (m *Manager) Publish(topicID kafka.UUID, p source.Progress) {
 	}
 	t.progress = p
 	for index, r := range m.replicas(topic) {
-		r.Log().SetTableEnd(tableEnd(&p, index, r))
+		r.Log().Hold(storage.Table, tableEnd(&p, index, r))
 	}
 }
 

@@ -53,7 +53,7 @@ func (t *term) compactionBacklog(s *logState) compaction.Backlog {
 	// The last element stands for the active segment, which ComputeBacklog skips.
 	segments := append(describePieces(s.cleanable()), compaction.Segment{})
 	firstDirty := max(s.view.CleanedEnd, s.start)
-	return compaction.ComputeBacklog(segments, firstDirty, min(s.stable, s.tableLimit), s.config, s.nowMs)
+	return compaction.ComputeBacklog(segments, firstDirty, min(s.stable, s.compactionLimit), s.config, s.nowMs)
 }
 
 // cleanedEnds returns the offsets up to which the tier and the disk have been compacted for at least
@@ -144,8 +144,8 @@ func (c *tierCleaning) beginPass(ctx context.Context, backlog compaction.Backlog
 		Producers:              log.LastRecords(),
 		NowMs:                  s.nowMs,
 		DeleteRetentionMs:      s.config.DeleteRetentionMs,
-		DeletesEnd:             min(diskCleanedEnd, log.IndexLimit()),
-		IsDelayTopic:           s.config.Queue.IsDelayTopic(),
+		DeletesEnd:             min(diskCleanedEnd, log.Limit(storage.Tombstones)),
+		HasReceipts:            s.config.Mode().HasReceipts,
 		Memory:                 memory,
 		LoadFactor:             c.term.m.opts.Config().LogCleanerIOBufferLoadFactor,
 	}
@@ -244,7 +244,7 @@ func (c *tierCleaning) rewrite(ctx context.Context, old []remotemeta.Piece, isLa
 		}
 	}
 	c.bytesKept += size
-	c.term.m.AwaitBackup(ctx, c.term.replica)
+	c.term.m.AwaitRelease(ctx, c.term.replica)
 	if err := cmp.Or(ctx.Err(), w.Flush(), c.checkSettings()); err != nil || !changed {
 		return err
 	}
@@ -267,7 +267,7 @@ func (c *tierCleaning) rewrite(ctx context.Context, old []remotemeta.Piece, isLa
 func (c *tierCleaning) checkSettings() error {
 	now := c.term.replica.Log().Config()
 	if !now.Tier.Enabled || !now.Cleanup.Compact || now.MinCompactionLagMs > c.state.config.MinCompactionLagMs ||
-		c.pass.End() > c.term.replica.Log().TableLimit() {
+		c.pass.End() > c.term.replica.Log().Limit(storage.Compaction) {
 		return errSuperseded
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/remote/tiering/remotemeta"
 	"moldau.dev/moldau/broker/internal/replica"
+	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -71,6 +72,7 @@ func (m *Manager) BeginCut() (*Cut, error) {
 		return nil, errors.New("another backup is in progress")
 	}
 	for r, h := range c.held {
+		r.Hold(storage.Backup, 0)
 		h.start = r.Log().LogStartOffset()
 	}
 	m.cut = c
@@ -96,6 +98,7 @@ func (c *Cut) FixEnds() error {
 }
 
 func (c *Cut) releaseLocked(h *heldPartition) {
+	h.term.replica.Hold(storage.Backup, storage.NoLimit)
 	delete(c.held, h.term.replica)
 	close(h.released)
 }
@@ -118,14 +121,6 @@ func (m *Manager) cutOf(t *term) kafka.Offset {
 	return noCut
 }
 
-// HoldsLogStart implements replica.Tier. It returns false if the disk is full, because freeing space cannot wait for a
-// backup that may take hours.
-func (m *Manager) HoldsLogStart(r *replica.Replica) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.heldLocked(r) != nil && !r.Log().IsDiskFull()
-}
-
 func (m *Manager) heldLocked(r *replica.Replica) *heldPartition {
 	if m.cut == nil {
 		return nil
@@ -133,9 +128,9 @@ func (m *Manager) heldLocked(r *replica.Replica) *heldPartition {
 	return m.cut.held[r]
 }
 
-// AwaitBackup implements replica.Tier. The replicas are uploaded next, so that the wait does not depend on the number
+// AwaitRelease implements replica.Tier. The replicas are uploaded next, so that the wait does not depend on the number
 // of other partitions.
-func (m *Manager) AwaitBackup(ctx context.Context, replicas ...*replica.Replica) {
+func (m *Manager) AwaitRelease(ctx context.Context, replicas ...*replica.Replica) {
 	var awaited []*heldPartition
 	m.mu.Lock()
 	for _, r := range replicas {

@@ -72,7 +72,7 @@ func (p *partition) state() (*logState, error) {
 	s := &logState{
 		config: log.Config(), view: p.view(), self: p.m.opts.NodeID, nowMs: time.Now().UnixMilli(),
 		start: log.LogStartOffset(), stable: log.LastStableOffset(), highWatermark: log.HighWatermark(),
-		tableLimit: log.TableLimit(),
+		retentionLimit: log.Limit(storage.Retention), compactionLimit: log.Limit(storage.Compaction),
 	}
 	s.defersExpiry = s.config.Tier.Diskless && time.Since(p.addedAt) < p.m.opts.Config().LogRetentionCheckInterval
 	if !s.config.Tier.Enabled {
@@ -281,7 +281,8 @@ func (t *term) maintain(ctx context.Context) error {
 			return err
 		}
 		tierCleanedEnd, _ := t.cleanedEnds(s)
-		t.replica.Log().LimitCompaction(s.tierEnd(), tierCleanedEnd)
+		t.replica.Log().Hold(storage.Upload, s.tierEnd())
+		t.replica.Log().Hold(storage.TierCleaner, tierCleanedEnd)
 		mustKeep := s.choice == untieredByDefault && (len(s.view.Pieces) > 0 || s.referencesEnd() > 0)
 		t.startIf(mustKeep, &t.keeping, "keep the topic tiered", t.keepTiered)
 		if t.isLeader {
@@ -301,11 +302,11 @@ func (t *term) applyRetention() (*logState, error) {
 	if err != nil || !t.replica.Log().IsTiered() {
 		return s, err
 	}
-	if s.config.Table.Enabled {
+	if s.config.Mode().FeedsTable {
 		t.replica.Log().SetRetentionTarget(s.retentionEnd(s.highWatermark))
 	}
 	switch start := s.planLogStart(); {
-	case start <= s.start || t.m.HoldsLogStart(t.replica):
+	case start <= s.start || start > t.replica.Log().Limit(storage.Deletion):
 		return s, nil
 	case t.isLeader:
 		if err := t.replica.AdvanceLogStart(t.epoch, start); errors.Is(err, kerr.NotLeaderForPartition) {
@@ -359,7 +360,7 @@ func (t *term) offload(ctx context.Context, s *logState) error {
 			}
 		}
 		if urgent == 0 { // A full disk or a damaged segment also stops the index of a delay topic.
-			end = min(end, l.IndexLimit())
+			end = min(end, l.Limit(storage.Offloading))
 		}
 		if l != log || end <= s.local[0].start {
 			return nil

@@ -31,8 +31,8 @@ type logState struct {
 	nowMs  int64
 	// start is the log start offset, localStart the local one, and stable the last stable offset.
 	start, localStart, stable, highWatermark kafka.Offset
-	// tableLimit is the value of storage.Log.TableLimit.
-	tableLimit kafka.Offset
+	// retentionLimit and compactionLimit are results of storage.Log.Limit.
+	retentionLimit, compactionLimit kafka.Offset
 	// defersExpiry suspends retention.ms for the first log.retention.check.interval.ms of a diskless replica. Records
 	// with old timestamps would otherwise leave a new topic within seconds, much sooner than an ordinary topic.
 	defersExpiry bool
@@ -206,13 +206,13 @@ func (s *logState) planLogStart() kafka.Offset {
 	if s.deletesTier() {
 		return s.localStart
 	}
-	return max(s.firstAvailable(), s.retentionEnd(min(s.highWatermark, s.tableLimit)))
+	return max(s.firstAvailable(), s.retentionEnd(min(s.highWatermark, s.retentionLimit)))
 }
 
 // retentionEnd returns the end of the records below limit that exceed retention.ms or retention.bytes, or 0 if there
 // are none.
 func (s *logState) retentionEnd(limit kafka.Offset) kafka.Offset {
-	if !s.config.Cleanup.Delete || s.config.IsMirrored {
+	if !s.config.Cleanup.Delete || s.config.Mode().FollowsSource {
 		return 0
 	}
 	maxAgeMs := s.config.RetentionMs

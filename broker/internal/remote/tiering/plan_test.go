@@ -32,7 +32,8 @@ func stateOf(localStart kafka.Offset, change func(*config.Topic), segments ...*r
 	}
 	s := &logState{
 		config: c, view: remotemeta.NewView(segments, nil), self: 1, nowMs: 1000,
-		localStart: localStart, stable: 400, highWatermark: 400, tableLimit: math.MaxInt64,
+		localStart: localStart, stable: 400, highWatermark: 400,
+		retentionLimit: math.MaxInt64, compactionLimit: math.MaxInt64,
 	}
 	if !c.Tier.Enabled {
 		s.choice = untieredByTopic
@@ -87,7 +88,7 @@ func TestPlanUpload(t *testing.T) {
 func TestPlanLogStart(t *testing.T) {
 	tier := []*remotemeta.Segment{remote(0, 50, 1, 0), remote(50, 250, 1, 0)}
 	held := stateOf(100, func(c *config.Topic) { c.RetentionMs = 650 }, tier...)
-	held.tableLimit = 249
+	held.retentionLimit = 249
 	for name, c := range map[string]struct {
 		state *logState
 		want  kafka.Offset

@@ -28,8 +28,8 @@ type Options struct {
 	// IsInTier, if not nil, reports whether an object store may still have records of an aborted transaction. The
 	// header of its first batch is then retained, so that a replica that copies the log can hide those records.
 	IsInTier func(producerstate.AbortedTxn) bool
-	// IsDelayTopic enables the rules for receipts.
-	IsDelayTopic bool
+	// HasReceipts enables the rules for receipts.
+	HasReceipts bool
 
 	// Memory backs the offset map. It must be zeroed and have at least MinMemory bytes. The Pass takes ownership of it.
 	Memory []byte
@@ -227,7 +227,7 @@ func (p *Pass) filterRecords(b record.Batch) (record.Batch, error) {
 		switch {
 		case offset >= p.end:
 			return true
-		case key == nil && !p.o.IsDelayTopic:
+		case key == nil && !p.o.HasReceipts:
 			p.keyless++
 			return false
 		case value == nil && expired, key != nil && p.latest.isReplaced(key, offset), p.hasReceipt(key, offset):

@@ -24,7 +24,7 @@ func (p *Pass) receiptKey(key []byte, offset kafka.Offset) entry {
 // index adds a record to the offset map or to the receipts. It returns false if there is no room.
 func (p *Pass) index(r *record.Record, offset kafka.Offset) bool {
 	delivered, isReceipt := queueheader.ParseReceipt(r)
-	if !isReceipt || !p.o.IsDelayTopic {
+	if !isReceipt || !p.o.HasReceipts {
 		return r.Key == nil || p.latest.put(r.Key, offset)
 	}
 	if len(p.receipts) == maxReceipts {

@@ -44,6 +44,8 @@ type Cache struct {
 	entries []Entry
 	// dirtyFrom is the lowest offset affected by a change that is not yet in the file.
 	dirtyFrom kafka.Offset
+	// floating is the argument of SetFloating.
+	floating kafka.LeaderEpoch
 }
 
 // New returns an empty Cache for a new partition. It does not access the disk. Flush writes the file at path.
@@ -108,6 +110,40 @@ func (c *Cache) assign(entry Entry) bool {
 	return true
 }
 
+// SetFloating marks the current leader epoch as floating, or removes the mark if epoch is 0. The leader of a floating
+// epoch appends only batches of lower epochs, as a mirror does (ADR 24). The epoch never has records, so it always
+// begins at the log end offset. The mark is not stored on disk.
+func (c *Cache) SetFloating(epoch kafka.LeaderEpoch) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.floating = epoch
+}
+
+// Floating returns the argument of SetFloating.
+func (c *Cache) Floating() kafka.LeaderEpoch {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.floating
+}
+
+// Observe is like Assign for a batch that was appended or recovered at an offset. It ignores an epoch below the latest
+// one, unless that is floating.
+func (c *Cache) Observe(epoch kafka.LeaderEpoch, offset kafka.Offset) {
+	if epoch < 0 || offset < 0 {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if n := len(c.entries); n > 0 {
+		latest := c.entries[n-1].Epoch
+		replacesFloating := epoch < latest && latest == c.floating
+		if epoch <= latest && !replacesFloating {
+			return
+		}
+	}
+	c.assign(Entry{Epoch: epoch, StartOffset: offset})
+}
+
 func (c *Cache) markDirty(from kafka.Offset) { c.dirtyFrom = min(c.dirtyFrom, from) }
 
 // Latest returns the highest epoch. It returns false if the history is empty.
@@ -140,7 +176,7 @@ func (c *Cache) Entries() []Entry {
 //   - For an epoch below all known ones, it returns the requested epoch and the start offset of the first known epoch.
 //     The older records are deleted, so a follower starts there.
 //   - For an epoch above all known ones, or for kafka.NoLeaderEpoch, it returns kafka.NoLeaderEpoch and
-//     UndefinedOffset.
+//     UndefinedOffset. A floating epoch is known, even if it has no entry.
 func (c *Cache) EndOffsetFor(requested kafka.LeaderEpoch, logEndOffset kafka.Offset) (kafka.LeaderEpoch, kafka.Offset) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -157,12 +193,25 @@ func (c *Cache) EndOffsetFor(requested kafka.LeaderEpoch, logEndOffset kafka.Off
 	case found && next == len(c.entries):
 		return requested, logEndOffset
 	case next == len(c.entries):
-		return kafka.NoLeaderEpoch, UndefinedOffset
+		return c.endOffsetAboveEntries(requested, logEndOffset)
 	case next == 0:
 		return requested, c.entries[0].StartOffset
 	default:
 		return c.entries[next-1].Epoch, c.entries[next].StartOffset
 	}
+}
+
+// endOffsetAboveEntries implements EndOffsetFor for an epoch that is above those of all entries.
+func (c *Cache) endOffsetAboveEntries(
+	requested kafka.LeaderEpoch, logEndOffset kafka.Offset,
+) (kafka.LeaderEpoch, kafka.Offset) {
+	if c.floating == 0 || requested < 0 || requested > c.floating {
+		return kafka.NoLeaderEpoch, UndefinedOffset
+	}
+	if n := c.countStartingAtOrBefore(logEndOffset - 1); n > 0 && requested < c.floating {
+		return c.entries[n-1].Epoch, logEndOffset
+	}
+	return requested, logEndOffset
 }
 
 // EpochForOffset returns the leader epoch that covers offset. It returns false if offset is below the first entry.

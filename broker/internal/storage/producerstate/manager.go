@@ -10,8 +10,6 @@ import (
 
 	"moldau.dev/moldau/internal/base/invariant"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/kafka/extension"
-	"moldau.dev/moldau/internal/kafka/queueheader"
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
@@ -263,11 +261,7 @@ func (m *Manager) RemoveExpired(nowMs int64) {
 }
 
 func (p *producer) isExpired(id kafka.ProducerID, nowMs, expirationMs int64) bool {
-	if extension.IsDelayProducer(id) {
-		// A delay topic sends its last batch again after an outage of any length, or after a restore (ADR 26).
-		expirationMs = queueheader.MaxDelay.Milliseconds()
-	}
-	return !p.inTxn() && nowMs-p.lastTimestamp >= expirationMs
+	return !p.inTxn() && nowMs-p.lastTimestamp >= expirationOf(id, expirationMs)
 }
 
 // NextSequence implements storage.Log.NextSequence.
