@@ -34,6 +34,7 @@ linters:
             - "**/internal/streams/plan/*.go"
             - "**/internal/streams/task/*.go"
             - "**/broker/internal/replica/partition/*.go"
+            - "**/broker/internal/replica/order/*.go"
             - "**/broker/internal/storage/compaction/*.go"
             - "**/broker/internal/coordinator/share/sharestate/*.go"
             - "**/broker/internal/coordinator/share/sharepartition/*.go"

@@ -96,11 +96,10 @@ func (b *brokerServer) recordHandlers() *records.Handlers {
 	s.metrics.Attach(func(m *metrics.Sources) { m.Sessions = sessions })
 	return &records.Handlers{
 		Replicas:                 b.replicas,
-		Diskless:                 b.diskless,
+		Features:                 records.Features{Delays: b.delays, Diskless: b.diskless},
 		Sessions:                 sessions,
 		Refresher:                &b.refresher,
 		Shares:                   b.shares,
-		Delays:                   b.delays,
 		TopicConfig:              s.settings.Topic,
 		Inspector:                s.gateway.Inspector,
 		CountError:               s.metrics.CountError,

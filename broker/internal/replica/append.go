@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/base/purgatory"
+	"moldau.dev/moldau/broker/internal/replica/order"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/internal/kafka"
@@ -80,7 +81,7 @@ func (r *Replica) appendWith(
 	if err != nil {
 		return Appended{}, err
 	}
-	as.HasPredecessor = as.HasPredecessor || r.isRerouting() && batch.BaseSequence() > 0
+	as.HasPredecessor = as.HasPredecessor || r.isAfterReroute(batch)
 	r.writeMu.RLock()
 	info, err := write(r.Log(), batch, epoch, as)
 	r.writeMu.RUnlock()
@@ -220,3 +221,13 @@ func unknownPartitionError(tp kafka.TopicPartition) error {
 // Discard tells Await not to wait for this batch to be replicated. It is used if the append has failed or needs no
 // further acknowledgement.
 func (a *Appended) Discard() { a.replica = nil }
+
+// markRerouted records that the partition's producers may be moving to another broker. Their earlier batches can still
+// be waiting for an upload on the old one, and must not be overtaken.
+func (r *Replica) markRerouted() { r.reroutedAt.Store(r.manager.now().UnixMilli()) }
+
+// isAfterReroute reports whether a batch may follow one that is waiting on another broker.
+func (r *Replica) isAfterReroute(batch record.Batch) bool {
+	at := r.reroutedAt.Load()
+	return at != 0 && order.IsAfterReroute(batch.BaseSequence(), r.manager.now().Sub(time.UnixMilli(at)))
+}

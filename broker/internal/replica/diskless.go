@@ -18,9 +18,7 @@ import (
 // Resolver replaces the references of diskless topics with their batches (ADR 25). Package diskless/resolve implements
 // it. Its methods take only offsets for which storage.Log.IsReferenced is true.
 type Resolver interface {
-	// Read is like storage.Log.Read, and does not wait for the store. If the batches are not cached, it returns
-	// ErrRemotePending, and calls Replica.WakeReaders when they are.
-	Read(r *Replica, q RemoteRead) (storage.Slice, error)
+	RemoteReader
 	// Batch returns the batch that contains an offset.
 	Batch(ctx context.Context, r *Replica, offset kafka.Offset) (record.Batch, error)
 }
@@ -46,18 +44,6 @@ func (r *Replica) Destination(acks Acks) (kafka.NodeID, kafka.LeaderEpoch, error
 func (r *Replica) isInSyncFollowerLocked() bool {
 	state := r.core.Registration()
 	return r.core.Follows(state.LeaderEpoch) && state.Leader != kafka.NoNode && r.core.InISR(r.manager.options.NodeID)
-}
-
-// reroutingMs is the time in milliseconds that a producer gets to retry the batches that it has sent to another broker.
-const reroutingMs = 10_000
-
-// markRerouted records that the producers of a diskless topic may be moving to another broker. Their earlier batches
-// can still be waiting for an upload on the old one, and must not be overtaken.
-func (r *Replica) markRerouted() { r.reroutedAt.Store(r.manager.now().UnixMilli()) }
-
-func (r *Replica) isRerouting() bool {
-	at := r.reroutedAt.Load()
-	return at != 0 && r.manager.now().UnixMilli()-at < reroutingMs
 }
 
 // AppendValidated is like Append for a batch that storage.Log.Validate has accepted, or for a reference to one. It
@@ -90,34 +76,8 @@ func (a *Appended) forwardedAcknowledgedLocked() (bool, error) {
 	return r.Log().LogStartOffset() > a.LastOffset, nil // The epoch of a deleted record is unknown.
 }
 
-// completeRead prepares batches that were read from disk for a consumer. It resolves their references, and sets
-// f.Aborted. After an error, which may be ErrRemotePending, it releases the batches.
-func (r *Replica) completeRead(f *FetchResult, records *storage.Slice, q RemoteRead) (err error) {
-	if r.manager.resolver != nil && records.HasReferences() {
-		base := records.SegmentBase
-		q.From, q.UpTo = max(q.From, records.BaseOffset), records.UpperBound
-		records.Release()
-		if *records, err = r.manager.resolver.Read(r, q); err != nil {
-			return err
-		}
-		records.SegmentBase = base
-	}
-	return r.addAborted(f, records, q.From, q.WithAborted)
-}
-
 func (r *Replica) isReferenced(offset kafka.Offset) bool {
 	return r.manager.resolver != nil && offset >= 0 && r.Log().IsReferenced(offset)
-}
-
-// probeReferenced is like probePartition for a consumer's fetch that starts in a segment with references.
-func (f *Fetch) probeReferenced(r *Replica, w *FetchPartition, enough int, status partitionStatus) partitionStatus {
-	got, err := r.readRecords(f.FetchParams, w, max(enough, 1), true)
-	if err != nil {
-		return partitionStatus{failed: true}
-	}
-	defer got.Records.Release()
-	status.size, status.endsEarly, status.redirected = got.Records.Size, got.EndsEarly, got.Redirected || got.Diverging
-	return status
 }
 
 // resolveMatch turns the result of a search on disk into a record. For a reference, that search finds only the batch.

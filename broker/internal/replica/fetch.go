@@ -453,34 +453,26 @@ func (r *Replica) readRecords(params FetchParams, w *FetchPartition, left int, m
 	if err != nil || f.Diverging || f.Redirected {
 		return f, err
 	}
-	read := (*storage.Log).ReadForConsumer
+	maxBytes := min(left, w.MaxBytes)
+	if params.readsRemote() {
+		err = r.readForConsumer(&f, RemoteRead{
+			From: w.Offset, UpTo: end, MaxBytes: maxBytes, MinOne: minOne,
+			WithAborted: params.Isolation == ReadCommitted, Reader: params.Reader,
+		})
+	} else {
+		read := (*storage.Log).Read
+		if params.ForRepair || f.catchingUp {
+			// Differs from Kafka: a leader verifies the batches that it sends to a follower outside the ISR. In Kafka,
+			// such a follower copies a damaged base offset or leader epoch, and retries a wrong checksum forever.
+			read = (*storage.Log).ReadVerified
+		}
+		f.Records, err = read(r.Log(), w.Offset, maxBytes, end, minOne)
+		f.EndsEarly = endsEarly(&f.Records, end)
+	}
 	switch {
-	case params.ForRepair, f.catchingUp:
-		// Differs from Kafka: a leader verifies the batches that it sends to a follower outside the ISR. In Kafka, such
-		// a follower copies a damaged base offset or leader epoch, and retries a wrong checksum forever.
-		read = (*storage.Log).ReadVerified
-	case params.fromFollower():
-		read = (*storage.Log).Read
-	}
-	q := RemoteRead{
-		From: w.Offset, UpTo: end, MaxBytes: min(left, w.MaxBytes), MinOne: minOne,
-		WithAborted: params.Isolation == ReadCommitted, Reader: params.Reader,
-	}
-	slice, err := read(r.Log(), w.Offset, q.MaxBytes, end, minOne)
-	if err == nil && params.mayReadOffloaded() {
-		err = r.completeRead(&f, &slice, q)
-	}
-	switch {
-	case err == nil:
-		f.Records, f.EndsEarly = slice, endsEarly(&slice, end)
 	case params.ForRepair && errors.Is(err, storage.ErrDamaged):
-		err = kerr.CorruptMessage
-	case errors.Is(err, storage.ErrOffloaded) && params.mayReadOffloaded():
-		err = r.readOffloaded(&f, q)
-	case errors.Is(err, ErrRemotePending):
-		f.Pending, err = true, nil
-	}
-	if err != nil {
+		return FetchResult{}, kerr.CorruptMessage
+	case err != nil:
 		return FetchResult{}, err
 	}
 	return f, nil
@@ -705,10 +697,12 @@ func (f *Fetch) probePartition(r *Replica, w *FetchPartition, enough int) partit
 		return partitionStatus{failed: true}
 	case end <= w.Offset:
 		return status
+	case w.Offset < r.Log().LocalLogStartOffset() && !f.readsRemote():
+		return partitionStatus{failed: true}
 	case w.Offset < r.Log().LocalLogStartOffset():
-		return f.probeOffloaded(r, w, end, status)
-	case f.mayReadOffloaded() && r.isReferenced(w.Offset):
-		return f.probeReferenced(r, w, enough, status)
+		return f.probeRemote(r, w, 0, status) // Any offloaded batch ends the wait.
+	case f.readsRemote() && r.isReferenced(w.Offset):
+		return f.probeRemote(r, w, max(enough, 1), status)
 	case enough <= 1, f.shouldRespond(w, status, 0):
 		// The fetch will respond regardless of how many bytes are available, so do not read the log to count them.
 		status.size = 1

@@ -5,24 +5,17 @@ import (
 	"errors"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
-
 	"moldau.dev/moldau/broker/internal/replica/fetcher"
 	"moldau.dev/moldau/broker/internal/storage"
-	"moldau.dev/moldau/broker/internal/storage/segment"
 	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// ErrRemotePending indicates that an operation must wait for the object store.
-var ErrRemotePending = errors.New("the records are being read from the object store")
-
 // Tier lets replicas reach their records in an object store. Package tiering implements it. Only the methods with
 // a context block.
 type Tier interface {
-	// Read is like storage.Log.Read for an offset below the local log start offset. If the records are not cached, it
-	// returns ErrRemotePending, and usually calls Replica.WakeReaders when they are.
-	Read(r *Replica, q RemoteRead) (RemoteRecords, error)
+	// RemoteReader reads the offsets below the local log start offset.
+	RemoteReader
 	// FindTimestamp returns the first offloaded record whose timestamp is at least the given one.
 	FindTimestamp(ctx context.Context, r *Replica, timestamp int64) (storage.Found, bool, error)
 	// FindLargest returns the first offloaded record with the largest timestamp, if that is not below atLeast.
@@ -44,26 +37,6 @@ type Tier interface {
 	Wake()
 	// FetchMaxWait returns remote.fetch.max.wait.ms.
 	FetchMaxWait() time.Duration
-}
-
-// RemoteRead holds the arguments of Tier.Read. They have the same meaning as those of storage.Log.Read.
-type RemoteRead struct {
-	From, UpTo kafka.Offset
-	MaxBytes   int
-	MinOne     bool
-	// WithAborted requests the aborted transactions. UpTo must then not exceed the last stable offset.
-	WithAborted bool
-	// Reader is the value of FetchParams.Reader.
-	Reader string
-}
-
-// RemoteRecords is the result of Tier.Read.
-type RemoteRecords struct {
-	Records storage.Slice
-	Aborted []storage.AbortedTxn
-	// Resume is not 0 if the tier has no records below the local log start offset. The read continues on disk at this
-	// offset.
-	Resume kafka.Offset
 }
 
 // SetTier enables tiered storage. It must be called before the first call of Apply.
@@ -92,71 +65,6 @@ func (r *Replica) TimestampAt(offset kafka.Offset) (int64, error) {
 		}
 	}
 	return timestamp, err
-}
-
-// readOffloaded fills in the records of a consumer's fetch that starts below the local log start offset.
-func (r *Replica) readOffloaded(f *FetchResult, q RemoteRead) (err error) {
-	tier, log := r.manager.tier, r.Log()
-	if tier == nil {
-		return kafka.Errorf(kerr.KafkaStorageError,
-			"offset %d of %v is in an object store, but tiered storage is disabled", q.From, r.TopicPartition())
-	}
-	f.Records, err = segment.SkipPlaceholders(q.From, q.UpTo, func(from kafka.Offset) (storage.Slice, error) {
-		for q.From = from; ; {
-			if q.From < log.LocalLogStartOffset() {
-				got, err := tier.Read(r, q)
-				f.Aborted = got.Aborted
-				if err != nil || got.Resume == 0 {
-					return got.Records, err
-				}
-				q.From = got.Resume
-			}
-			slice, err := log.Read(q.From, q.MaxBytes, q.UpTo, q.MinOne)
-			if err == nil {
-				err = r.completeRead(f, &slice, q)
-			}
-			if !errors.Is(err, storage.ErrOffloaded) {
-				return slice, err
-			}
-		}
-	})
-	f.Pending = errors.Is(err, ErrRemotePending)
-	if f.Pending {
-		return nil
-	}
-	f.EndsEarly = f.Records.Size > 0 // Waiting cannot make the result larger.
-	return err
-}
-
-// probeOffloaded is like probePartition for a fetch that starts below the local log start offset.
-func (f *Fetch) probeOffloaded(
-	r *Replica, w *FetchPartition, end kafka.Offset, status partitionStatus,
-) partitionStatus {
-	var got FetchResult
-	q := RemoteRead{
-		From: w.Offset, UpTo: end, MinOne: true, WithAborted: f.Isolation == ReadCommitted, Reader: f.Reader,
-	}
-	if !f.mayReadOffloaded() || r.readOffloaded(&got, q) != nil {
-		return partitionStatus{failed: true}
-	}
-	defer got.Records.Release()
-	status.size, status.endsEarly = got.Records.Size, got.EndsEarly
-	return status
-}
-
-// mayReadOffloaded reports whether the fetch may read from the object store. Other brokers instead get
-// OFFSET_MOVED_TO_TIERED_STORAGE, because they do not need those records on disk.
-func (p *FetchParams) mayReadOffloaded() bool { return !p.fromFollower() && !p.ForRepair }
-
-// WakeReaders wakes the Fetch and ShareFetch requests that wait for the replica.
-func (r *Replica) WakeReaders() {
-	r.wakeFetches()
-	r.mu.RLock()
-	listeners := r.listeners
-	r.mu.RUnlock()
-	for _, l := range listeners {
-		l.fn(r.Log().HighWatermark())
-	}
 }
 
 // startFromTier stops fetching a partition whose next records the leader has offloaded, until the Tier has moved the

@@ -22,7 +22,7 @@ var switchableBugs = slices.Concat(disklessBugs, []bug{
 	delayBug("continue an old index in the tier", "delay/index.go",
 		"if x.mustRebuild || !x.matches(log) {", "if (x.mustRebuild || !x.matches(log)) && !PLANTED {",
 		"delivered . times|removed in time"),
-	delayBug("let the producer of deliveries expire", "storage/producerstate/manager.go",
+	delayBug("let the producer of deliveries expire", "storage/producerstate/delay.go",
 		"if extension.IsDelayProducer(id) {", "if extension.IsDelayProducer(id) && !PLANTED {",
 		"is lost|delivered . times"),
 })

@@ -19,7 +19,7 @@ var disklessBugs = []bug{
 	},
 	{
 		name:       "append references in the order in which uploads finish",
-		file:       "remote/diskless/upload.go",
+		file:       "remote/diskless/pipeline.go",
 		right:      "if previous != nil {",
 		wrong:      "if previous != nil && !PLANTED {",
 		simulation: disklessScenario("SteadyLoad"),

@@ -13,9 +13,7 @@ import (
 	"moldau.dev/moldau/broker/internal/coordinator/share"
 	"moldau.dev/moldau/broker/internal/coordinator/txn"
 	"moldau.dev/moldau/broker/internal/coordinator/txn/txnstate"
-	"moldau.dev/moldau/broker/internal/delay"
 	"moldau.dev/moldau/broker/internal/metadata"
-	"moldau.dev/moldau/broker/internal/remote/diskless"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/replica/fetchsession"
 	"moldau.dev/moldau/internal/kafka"
@@ -29,11 +27,9 @@ type Handlers struct {
 	Replicas    *replica.Manager
 	Sessions    *fetchsession.Cache
 	Shares      *share.Service
-	Delays      *delay.Service
 	TopicConfig func(topic string) *config.Topic
 	ProducerIDs *ProducerIDs
-	// Diskless is nil without an object store.
-	Diskless *diskless.Service
+	Features
 	// Refresher, if not nil, prompts clients to refresh their metadata after a frozen broker has been fenced.
 	Refresher *Refresher
 	// Inspector returns the schema ID validator. It is called only for topics that have schema validation enabled.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
@@ -14,9 +13,8 @@ import (
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/coordinator/txn"
 	"moldau.dev/moldau/broker/internal/network"
-	"moldau.dev/moldau/broker/internal/remote/diskless"
 	"moldau.dev/moldau/broker/internal/replica"
-	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/broker/internal/replica/order"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/protocol"
@@ -35,34 +33,36 @@ const (
 
 // produceRequest holds the state of one in-flight Produce request. It is pooled, so that a steady producer causes no
 // allocations except for its response.
+//
+// A request takes these steps, and each step handles all its writes:
+//
+//  1. collectWrites resolves and authorizes the topics.
+//  2. checkSchemas and verifyTransaction ask the schema registry and the transaction coordinator, if necessary.
+//  3. appendVerified appends each write, rejects it, or defers it. A deferred write is appended after an upload.
+//  4. await waits until the replicas have the batches.
+//  5. finish builds and sends the response.
+//
+// The connection's next request is handled after step 3, which keeps the batches in order.
 type produceRequest struct {
 	handlers *Handlers
 	rc       request.Context
 	request  *network.Request
+	conn     *produceConnection
 	req      kmsg.ProduceRequest
 	resp     kmsg.ProduceResponse
-	// topics has one entry for each topic in the request, in the same order.
-	topics []producedTopic
-	// write holds the request's transactional batches. Before they are appended, the transaction coordinator must
+	// writes has one entry for each partition in the request, in the same order.
+	writes []write
+	// transaction holds the request's transactional batches. Before they are appended, the transaction coordinator must
 	// confirm that their partitions belong to the transaction.
-	write txn.Write
-	// appended has one entry for each partition in the request, in the same order. The entry is empty if the batch was
-	// rejected immediately.
-	appended []replica.Appended
-	appends  replica.Appends
-	diskless disklessProduce
-	// schemaChecks holds the schema validation state of each partition, in request order. Trailing partitions whose
-	// topics have no schema validation have no entry.
-	schemaChecks []schemaCheck
-	// written counts the records that were appended to the current topic, and stats belongs to that topic.
-	written int64
-	stats   *replica.TopicStats
-	// failed counts the partitions that have an error.
-	failed int
-	// indexWait is the throttle time that the indexes of delay topics need.
-	indexWait time.Duration
-	// expansion is the number of bytes by which the batches for delay topics grow when they are decompressed.
-	expansion int
+	transaction txn.Write
+	appends     replica.Appends
+	// awaited is the buffer for the argument of replica.Manager.Await.
+	awaited []replica.Appended
+	// hasDeferred is true if any write is deferred.
+	hasDeferred bool
+	// extraBytes and extraWait are what the admission of the writes adds to the request's size and throttle time.
+	extraBytes int
+	extraWait  time.Duration
 	// encoded is the buffer for the body of a successful response. parts wraps encoded for the network layer, and is a
 	// field to avoid an allocation per request.
 	encoded []byte
@@ -73,20 +73,30 @@ type produceRequest struct {
 	onSent         func()
 }
 
-// produceConnection is the state that orders the batches of one connection.
-type produceConnection struct {
-	retries pendingRetries
-	// diskless is nil until the first write to a diskless topic.
-	diskless *diskless.Session
+// write is the part of a Produce request for one partition.
+type write struct {
+	// topic is the topic as the request names it. tp.Topic is empty if its ID is unknown.
+	topic *kmsg.ProduceRequestTopic
+	tp    kafka.TopicPartition
+	// records refers to the request's buffer, and must not be used after the request has been released.
+	records []byte
+	// schema is nil unless the batch needs schema validation.
+	schema *schemaCheck
+	// deferred is not nil if the write is deferred, and forwarded if the leader has started its verification.
+	deferred  *deferredWrite
+	forwarded *forwardedVerification
+	// identity is set by batchOrder if it needs it.
+	identity order.Batch
+
+	// result and err are the outcome so far. After an error, only LogStartOffset and RecordErrors of result are valid.
+	result replica.Appended
+	err    error
 }
 
-// connection must not be called after the request has been parked, because the next request may then be running.
-func (p *produceRequest) connection() *produceConnection {
-	conn := p.request.Conn
-	if conn.ProduceState == nil {
-		conn.ProduceState = new(produceConnection)
-	}
-	return conn.ProduceState.(*produceConnection)
+// produceConnection is the state of a connection that outlives its Produce requests.
+type produceConnection struct {
+	order   batchOrder
+	uploads uploadSession
 }
 
 var produceRequestPool sync.Pool
@@ -102,8 +112,13 @@ func newProduceRequest(h *Handlers, rc request.Context, r *network.Request) *pro
 	p.handlers = h
 	p.rc = rc
 	p.request = r
-	p.failed, p.indexWait = 0, 0
-	p.expansion = 0
+	if r.Conn.ProduceState == nil {
+		r.Conn.ProduceState = new(produceConnection)
+	}
+	p.conn = r.Conn.ProduceState.(*produceConnection)
+	p.hasDeferred = false
+	p.extraBytes = 0
+	p.extraWait = 0
 	return p
 }
 
@@ -123,12 +138,10 @@ func (h *Handlers) Produce(ctx context.Context, rc request.Context, r *network.R
 	p.verify(ctx)
 }
 
-// verify runs the authorization, schema and transaction checks of a Produce request, and then appends its batches. The
-// checks can take time. The connection's next request is not handled until they finish, which keeps the batches in
-// order.
+// verify runs the authorization, schema and transaction checks of a Produce request, and then appends its batches.
 func (p *produceRequest) verify(ctx context.Context) {
 	if !p.isTransactional() {
-		p.resolveTopics()
+		p.collectWrites()
 		p.checkSchemas(ctx, func(p *produceRequest, _ context.Context) { p.appendVerified() })
 		return
 	}
@@ -136,7 +149,7 @@ func (p *produceRequest) verify(ctx context.Context) {
 		p.rejectAll(err)
 		return
 	}
-	p.resolveTopics()
+	p.collectWrites()
 	p.checkSchemas(ctx, (*produceRequest).verifyTransaction)
 }
 
@@ -149,7 +162,7 @@ func (p *produceRequest) verifyTransaction(ctx context.Context) {
 		go p.verifyForwarded(ctx, forwarded)
 		return
 	}
-	p.handlers.VerifyTransaction(ctx, &p.write, p.onVerified)
+	p.handlers.VerifyTransaction(ctx, &p.transaction, p.onVerified)
 }
 
 func (p *produceRequest) authorizeTransaction() error {
@@ -159,57 +172,66 @@ func (p *produceRequest) authorizeTransaction() error {
 	return p.rc.Authorize(kmsg.ACLOperationWrite, request.TransactionalID(*p.req.TransactionID))
 }
 
-// producedTopic is a resolved topic of a Produce request. err is set if the client cannot write to the topic.
-type producedTopic struct {
-	name string
-	err  error
-}
-
-func (p *produceRequest) resolveTopics() {
-	p.topics = p.topics[:0]
+// collectWrites fills in p.writes. The writes to a topic that is unknown or not permitted get their error.
+func (p *produceRequest) collectWrites() {
 	image := p.handlers.image()
 	for i := range p.req.Topics {
 		t := &p.req.Topics[i]
+		if len(t.Partitions) == 0 {
+			continue
+		}
 		name, err := topicOf(image, p.req.Version >= produceTopicIDs, t.Topic, t.TopicID)
-		if err == nil && len(t.Partitions) > 0 {
-			err = p.rc.Authorize(kmsg.ACLOperationWrite, request.Topic(name))
+		if err == nil {
+			err = p.authorizeTopic(name)
 		}
-		if err == nil && kafka.WriteNeedsClusterAction(name) &&
-			!p.rc.Allows(kmsg.ACLOperationClusterAction, request.Cluster) {
-			err = kerr.TopicAuthorizationFailed
+		for j := range t.Partitions {
+			p.writes = append(p.writes, write{})
+			w := &p.writes[len(p.writes)-1]
+			w.topic = t
+			w.tp = kafka.TopicPartition{Topic: name, Partition: t.Partitions[j].Partition}
+			w.records = t.Partitions[j].Records
+			w.result.LogStartOffset = kafka.UnknownOffset
+			w.err = err
 		}
-		p.topics = append(p.topics, producedTopic{name, err})
 	}
 }
 
-// collectTransactionalBatches collects the transactional batches for verification. It skips partitions that the client
-// may not write to, because adding them to the transaction would write a transaction marker to them.
-func (p *produceRequest) collectTransactionalBatches() error {
-	w := &p.write
-	if w.Batches == nil {
-		w.Batches = map[kafka.TopicPartition]txn.Batch{}
+func (p *produceRequest) authorizeTopic(name string) error {
+	if err := p.rc.Authorize(kmsg.ACLOperationWrite, request.Topic(name)); err != nil {
+		return err
 	}
-	for i, topic := range p.topics {
-		if topic.err != nil || p.isProtectedTopic(topic.name) {
+	if kafka.WriteNeedsClusterAction(name) && !p.rc.Allows(kmsg.ACLOperationClusterAction, request.Cluster) {
+		return kerr.TopicAuthorizationFailed
+	}
+	return nil
+}
+
+// collectTransactionalBatches collects the transactional batches for verification. It skips partitions that the client
+// may not write to, because adding them to the transaction would write a transaction marker to them. If the request
+// lists a partition twice, the transaction coordinator verifies that partition's first batch.
+func (p *produceRequest) collectTransactionalBatches() error {
+	t := &p.transaction
+	if t.Batches == nil {
+		t.Batches = map[kafka.TopicPartition]txn.Batch{}
+	}
+	for i := range p.writes {
+		w := &p.writes[i]
+		if w.err != nil || p.isProtectedTopic(w.tp.Topic) {
 			continue
 		}
-		for _, part := range slices.Backward(p.req.Topics[i].Partitions) {
-			// Iterate backward. If the request lists a partition twice, the transaction coordinator then verifies that
-			// partition's first batch.
-			b, err := record.ReadProduce(part.Records, p.req.Version)
-			if err != nil || !b.IsTransactional() || !b.HasProducerID() {
-				continue
-			}
-			req := p.rc.Transaction(*p.req.TransactionID, int64(b.ProducerID()), int16(b.ProducerEpoch()))
-			if len(w.Batches) > 0 && req != w.Request {
-				return kafka.Errorf(kerr.InvalidProducerIDMapping,
-					"Transactional records contained more than one producer ID")
-			}
-			w.Request, w.SupportsAbortable = req, p.req.Version >= produceAbortable
-			w.Batches[kafka.TopicPartition{
-				Topic:     topic.name,
-				Partition: part.Partition,
-			}] = txn.Batch{BaseSequence: b.BaseSequence()}
+		b, err := record.ReadProduce(w.records, p.req.Version)
+		if err != nil || !b.IsTransactional() || !b.HasProducerID() {
+			continue
+		}
+		req := p.rc.Transaction(*p.req.TransactionID, int64(b.ProducerID()), int16(b.ProducerEpoch()))
+		if len(t.Batches) > 0 && req != t.Request {
+			return kafka.Errorf(kerr.InvalidProducerIDMapping,
+				"Transactional records contained more than one producer ID")
+		}
+		t.Request = req
+		t.SupportsAbortable = p.req.Version >= produceAbortable
+		if _, isListed := t.Batches[w.tp]; !isListed {
+			t.Batches[w.tp] = txn.Batch{BaseSequence: b.BaseSequence()}
 		}
 	}
 	return nil
@@ -225,91 +247,74 @@ func (p *produceRequest) appendVerified() {
 	began := busySince(&p.rc)
 	p.appendAll()
 	p.resp.ThrottleMillis = p.throttle(busyFor(began))
-	if len(p.diskless.writes) > 0 {
-		p.submitDiskless()
-		return
+	switch {
+	case p.hasDeferred:
+		p.submitDeferred()
+	case p.req.Acks == int16(replica.AcksNone):
+		p.finishUnacknowledged(p.buildResponse())
+	default:
+		p.request.Release() // The records are now in the log, so release the request buffer before waiting.
+		p.request.Park()
+		p.await()
 	}
-	if p.req.Acks == int16(replica.AcksNone) {
-		p.finishUnacknowledged()
-		return
+}
+
+// await calls finish when all writes that have been appended are acknowledged.
+func (p *produceRequest) await() {
+	for i := range p.writes {
+		if w := &p.writes[i]; w.err == nil {
+			p.awaited = append(p.awaited, w.result)
+		}
 	}
-	r := p.request
-	r.Release() // The records are now in the log, so release the request buffer before waiting.
-	r.Park()
-	p.handlers.Replicas.Await(p.appended, millis(p.req.TimeoutMillis), p.onAcknowledged)
+	p.handlers.Replicas.Await(p.awaited, millis(p.req.TimeoutMillis), p.onAcknowledged)
 }
 
 // rejectAll fails every partition of the request with err, without appending anything.
 func (p *produceRequest) rejectAll(err error) {
+	failed := 0
 	for i := range p.req.Topics {
-		p.failed += len(p.req.Topics[i].Partitions)
+		failed += len(p.req.Topics[i].Partitions)
 	}
 	resp := protocol.ErrorResponse(&p.req, err)
 	if resp == nil {
-		p.finishUnacknowledged()
+		p.finishUnacknowledged(failed)
 		return
 	}
-	p.handlers.countError(kmsg.Produce, false, protocol.Code(err), p.failed)
+	p.handlers.countError(kmsg.Produce, false, protocol.Code(err), failed)
 	resp.(*kmsg.ProduceResponse).ThrottleMillis = p.throttle(0)
 	p.request.Respond(network.Response{Message: resp, Done: p.onSent})
 }
 
-// appendAll appends every partition's batch and prepares the response.
+// appendAll appends, rejects or defers each write, and attributes the new records of each topic to the client.
 //
 // Differs from Kafka: if a Produce request lists a partition twice, both batches are appended and each gets a result.
 // Kafka silently drops the first batch.
 func (p *produceRequest) appendAll() {
-	p.resp = kmsg.ProduceResponse{Version: p.req.Version, Topics: p.resp.Topics[:0], Brokers: p.resp.Brokers[:0]}
-	p.appended = p.appended[:0]
-	retries := &p.connection().retries
-	for i := range p.req.Topics {
-		t := &p.req.Topics[i]
-		if len(t.Partitions) == 0 {
-			continue
+	var written topicWrites
+	for i := range p.writes {
+		w := &p.writes[i]
+		predecessor := p.conn.order.receive(w)
+		if w.err == nil {
+			w.err = p.append(w, predecessor, &written)
+		} else {
+			p.handlers.Replicas.StatsFor(w.tp.Topic).Produces.Add(1)
 		}
-		name, topicErr := p.topics[i].name, p.topics[i].err
-		topicResp := p.nextTopic(len(t.Partitions))
-		topicResp.Topic, topicResp.TopicID = t.Topic, t.TopicID
-		for j := range t.Partitions {
-			part := &t.Partitions[j]
-			tp := kafka.TopicPartition{Topic: name, Partition: part.Partition}
-			hasPredecessor := retries.receive(t, j)
-			a, err := rejectedAppend(), topicErr
-			if err == nil {
-				a, err = p.append(tp, t.TopicID, part.Records, hasPredecessor)
-			} else {
-				p.handlers.Replicas.StatsFor(name).Produces.Add(1)
-			}
-			if err != nil {
-				a.Discard()
-				retries.reject(t, j, err)
-			}
-			p.appended = append(p.appended, a)
-			topicResp.Partitions = append(topicResp.Partitions, p.partitionResponse(tp, &a, err))
+		p.conn.order.record(w)
+		isLastOfTopic := i+1 == len(p.writes) || p.writes[i+1].topic != w.topic
+		if isLastOfTopic && written.records > 0 {
+			p.request.Conn.MarkProducer()
+			principal := cmp.Or(p.rc.User.Principal, p.rc.Principal)
+			p.handlers.Replicas.RecordWriter(written.stats, principal, p.rc.ClientID, written.records)
+			written = topicWrites{}
 		}
-		p.recordWriter()
 	}
 	p.appends.Done()
 }
 
-// recordWriter attributes the records that were appended to the current topic to the client.
-func (p *produceRequest) recordWriter() {
-	if p.written > 0 {
-		p.request.Conn.MarkProducer()
-		p.handlers.Replicas.RecordWriter(p.stats, cmp.Or(p.rc.User.Principal, p.rc.Principal), p.rc.ClientID, p.written)
-	}
-	p.written, p.stats = 0, nil
-}
-
-// nextTopic adds a topic to the response, reusing the memory of earlier responses.
-func (p *produceRequest) nextTopic(partitions int) *kmsg.ProduceResponseTopic {
-	n := len(p.resp.Topics)
-	p.resp.Topics = slices.Grow(p.resp.Topics, 1)[:n+1]
-	topic := &p.resp.Topics[n]
-	before := topic.Partitions[:0]
-	*topic = kmsg.NewProduceResponseTopic()
-	topic.Partitions = slices.Grow(before, partitions)
-	return topic
+// topicWrites counts the new records of the topic to which stats belongs.
+type topicWrites struct {
+	stats   *replica.TopicStats
+	records int64
 }
 
 // isTransactional reports whether the request has a transactional batch.
@@ -326,86 +331,86 @@ func (p *produceRequest) isTransactional() bool {
 	return false
 }
 
-// rejectedAppend returns the append result for a batch that was rejected immediately.
-func rejectedAppend() replica.Appended {
-	return replica.Appended{AppendInfo: storage.AppendInfo{LogStartOffset: kafka.UnknownOffset}}
-}
-
-// append validates and appends one partition's records. The checks run in the same order as in Kafka, so that a request
-// with several problems gets the same error.
-func (p *produceRequest) append(
-	tp kafka.TopicPartition, topicID kafka.UUID, records []byte, hasPredecessor bool,
-) (replica.Appended, error) {
-	r, missing := p.handlers.Replicas.Replica(tp)
+// append validates a write, and appends or defers it. It adds the new records to written. The checks run in the same
+// order as in Kafka, so that a request with several problems gets the same error.
+func (p *produceRequest) append(w *write, predecessor order.Predecessor, written *topicWrites) error {
+	r, missing := p.handlers.Replicas.Replica(w.tp)
 	if missing == nil {
 		r.RecordProduce()
 	} else {
-		p.handlers.Replicas.StatsFor(tp.Topic).Produces.Add(1)
+		p.handlers.Replicas.StatsFor(w.tp.Topic).Produces.Add(1)
 	}
 	if errors.Is(missing, kerr.UnknownTopicOrPartition) {
-		return rejectedAppend(), missing
+		return missing
 	}
-	if missing == nil && !topicID.IsZero() && topicID != r.TopicID() {
+	if id := kafka.UUID(w.topic.TopicID); missing == nil && !id.IsZero() && id != r.TopicID() {
 		// The topic was deleted and re-created, and the local replica still belongs to the old topic.
 		missing = kerr.UnknownTopicID
 	}
-	batch, proof, err := p.parseBatch(tp, records)
+	batch, proof, err := p.parseBatch(w)
 	acks := replica.Acks(p.req.Acks)
 	switch {
 	case err != nil:
-		return rejectedAppend(), err
+		return err
 	case acks < replica.AcksAll || acks > replica.AcksLeader:
-		return rejectedAppend(), kerr.InvalidRequiredAcks
-	case p.isProtectedTopic(tp.Topic):
-		return rejectedAppend(), kafka.Errorf(kerr.InvalidTopicException, "Cannot append to internal topic %s",
-			tp.Topic)
+		return kerr.InvalidRequiredAcks
+	case p.isProtectedTopic(w.tp.Topic):
+		return kafka.Errorf(kerr.InvalidTopicException, "Cannot append to internal topic %s", w.tp.Topic)
 	case missing != nil:
-		return rejectedAppend(), missing
+		return missing
 	}
-	appendMs, bad, err := p.checkQueueRules(r, batch)
+
+	as := proof.Append(record.Client)
+	as.TimeMs, w.result.RecordErrors, err = p.checkHeaders(r, batch)
 	if err == nil {
-		bad, err = p.schemaError(r)
+		w.result.RecordErrors, err = p.schemaError(w, r)
 	}
 	if err != nil {
-		return replica.Appended{
-			AppendInfo: storage.AppendInfo{LogStartOffset: r.Log().LogStartOffset(), RecordErrors: bad},
-		}, err
+		w.result.LogStartOffset = r.Log().LogStartOffset()
+		return err
 	}
-	a, err := p.appendBatch(r, batch, proof, appendMs, hasPredecessor)
+	as.HasPredecessor = hasPredecessor(r, batch, predecessor)
+	if p.mustDefer(w, r) {
+		err = p.deferWrite(w, r, batch, proof, as.HasPredecessor)
+	} else {
+		w.result, err = p.appends.Append(r, batch, acks, as)
+	}
 	if err != nil {
-		a.LogStartOffset = kafka.UnknownOffset
-		if includesLogStart(err) {
-			a.LogStartOffset = r.Log().LogStartOffset()
-		}
-		if errors.Is(err, kerr.MessageTooLarge) || errors.Is(err, kerr.RecordListTooLarge) {
-			r.Stats().BytesRejected.Add(int64(len(records)))
-		}
-		if errors.Is(err, kerr.CorruptMessage) {
-			r.Stats().CorruptBatches.Add(1)
-		}
+		w.setLogStart(r, err)
+		countRejection(r.Stats(), len(w.records), err)
+	} else if !w.result.Duplicate {
+		written.stats = r.Stats()
+		written.records += int64(batch.Count())
 	}
-	return a, err
+	return err
 }
 
-func (p *produceRequest) appendBatch(
-	r *replica.Replica, batch record.Batch, proof producerstate.VerificationResult, appendMs int64, hasPredecessor bool,
-) (replica.Appended, error) {
-	if hasPredecessor {
-		// The log detects a gap if it knows the producer. The flag would replace Kafka's error for that gap.
-		_, isKnown := r.Log().NextSequence(batch.ProducerID(), batch.ProducerEpoch())
-		hasPredecessor = !isKnown
+// hasPredecessor returns the value of producerstate.Append.HasPredecessor for a batch.
+func hasPredecessor(r *replica.Replica, batch record.Batch, predecessor order.Predecessor) bool {
+	if predecessor != order.Rejected {
+		return predecessor == order.Deferred
 	}
-	if p.isDiskless(r) || p.diskless.verified[r.TopicPartition()] != nil {
-		return p.addDisklessWrite(r, batch, proof, hasPredecessor)
+	// The log detects the gap if it knows the producer. The flag would replace Kafka's error for that gap.
+	_, isKnown := r.Log().NextSequence(batch.ProducerID(), batch.ProducerEpoch())
+	return !isKnown
+}
+
+// countRejection updates the metrics for a batch of size bytes that the log has rejected with err.
+func countRejection(stats *replica.TopicStats, size int, err error) {
+	if errors.Is(err, kerr.MessageTooLarge) || errors.Is(err, kerr.RecordListTooLarge) {
+		stats.BytesRejected.Add(int64(size))
 	}
-	as := proof.Append(record.Client)
-	as.TimeMs, as.HasPredecessor = appendMs, hasPredecessor
-	a, err := p.appends.Append(r, batch, replica.Acks(p.req.Acks), as)
-	if err == nil && !a.Duplicate {
-		p.written += int64(a.LastOffset - a.FirstOffset + 1)
-		p.stats = r.Stats()
+	if errors.Is(err, kerr.CorruptMessage) {
+		stats.CorruptBatches.Add(1)
 	}
-	return a, err
+}
+
+// setLogStart sets the log start offset in the result of a write that a replica has rejected with err.
+func (w *write) setLogStart(r *replica.Replica, err error) {
+	w.result.LogStartOffset = kafka.UnknownOffset
+	if includesLogStart(err) {
+		w.result.LogStartOffset = r.Log().LogStartOffset()
+	}
 }
 
 // includesLogStart reports whether the response for a batch that was rejected with err includes the log start offset.
@@ -426,79 +431,33 @@ func includesLogStart(err error) bool {
 
 // parseBatch parses the single batch that a Produce request may carry for a partition. For a transactional batch, it
 // also returns the verification result.
-func (p *produceRequest) parseBatch(
-	tp kafka.TopicPartition, records []byte,
-) (record.Batch, producerstate.VerificationResult, error) {
-	batch, err := record.ReadProduce(records, p.req.Version)
+func (p *produceRequest) parseBatch(w *write) (record.Batch, producerstate.VerificationResult, error) {
+	batch, err := record.ReadProduce(w.records, p.req.Version)
 	if err != nil || !batch.IsTransactional() {
 		return batch, producerstate.VerificationResult{}, err
 	}
-	verified := p.write.Batches[tp]
+	verified := p.transaction.Batches[w.tp]
 	return batch, verified.Proof, verified.Err
-}
-
-// partitionResponse returns the response entry for one partition.
-func (p *produceRequest) partitionResponse(
-	tp kafka.TopicPartition, a *replica.Appended, err error,
-) kmsg.ProduceResponseTopicPartition {
-	resp := kmsg.NewProduceResponseTopicPartition()
-	resp.Partition = tp.Partition
-	resp.BaseOffset = noOffset
-	resp.LogAppendTime = noAppendTime
-	resp.LogStartOffset = int64(a.LogStartOffset)
-	if err != nil {
-		p.failPartition(tp, &resp, err)
-		for _, bad := range a.RecordErrors {
-			entry := kmsg.NewProduceResponseTopicPartitionErrorRecord()
-			entry.RelativeOffset = bad.Index
-			entry.ErrorMessage = protocol.Message(&kafka.Error{Message: bad.Message})
-			resp.ErrorRecords = append(resp.ErrorRecords, entry)
-		}
-		return resp
-	}
-	resp.BaseOffset, resp.LogAppendTime = int64(a.FirstOffset), a.LogAppendTime
-	return resp
-}
-
-// failPartition sets an error in a partition's response entry, and adds a leader hint if this broker is not the leader.
-func (p *produceRequest) failPartition(tp kafka.TopicPartition, resp *kmsg.ProduceResponseTopicPartition, err error) {
-	p.failed++
-	resp.ErrorCode = p.handlers.codeOf(kmsg.Produce, tp, err)
-	resp.ErrorMessage = protocol.Message(err)
-	p.handlers.countError(kmsg.Produce, false, resp.ErrorCode, 1)
-	p.handlers.Replicas.StatsFor(tp.Topic).FailedProduces.Add(1)
-	resp.BaseOffset, resp.LogAppendTime = noOffset, noAppendTime
-	if !errors.Is(err, kerr.NotLeaderForPartition) || p.req.Version < produceLeaderHints {
-		return
-	}
-	leader, epoch, ok := p.handlers.leaderHint(tp, &p.rc)
-	resp.CurrentLeader.LeaderID = int32(leader.id)
-	resp.CurrentLeader.LeaderEpoch = int32(epoch)
-	if ok && !slices.ContainsFunc(p.resp.Brokers, func(b kmsg.ProduceResponseBroker) bool {
-		return b.NodeID == int32(leader.id)
-	}) {
-		broker := kmsg.NewProduceResponseBroker()
-		broker.NodeID = int32(leader.id)
-		broker.Host = leader.host
-		broker.Port = leader.port
-		broker.Rack = leader.rack
-		p.resp.Brokers = append(p.resp.Brokers, broker)
-	}
 }
 
 // finish sends the response. It is called when every batch has been acknowledged, has failed or has timed out.
 func (p *produceRequest) finish(bool) {
-	i := 0
-	for t := range p.resp.Topics {
-		topic := &p.resp.Topics[t]
-		for j := range topic.Partitions {
-			p.completePartition(topic, &topic.Partitions[j], &p.appended[i])
-			i++
+	for i := range p.writes {
+		w := &p.writes[i]
+		if w.err == nil {
+			isFinal, err := w.result.Acknowledged()
+			if !isFinal {
+				err = kerr.RequestTimedOut
+			}
+			w.err = err
+		}
+		if w.deferred != nil {
+			p.conn.settle(p.handlers, w.deferred, w.identity, w.err)
 		}
 	}
-	p.settleDiskless()
-	p.handlers.countError(kmsg.Produce, false, 0, i-p.failed)
-	if p.failed > 0 {
+	failed := p.buildResponse()
+	p.handlers.countError(kmsg.Produce, false, 0, len(p.writes)-failed)
+	if failed > 0 {
 		p.request.Respond(network.Response{Message: &p.resp, Done: p.onSent})
 		return
 	}
@@ -507,26 +466,10 @@ func (p *produceRequest) finish(bool) {
 	p.request.Respond(network.Response{Parts: p.parts[:], Done: p.onSent})
 }
 
-func (p *produceRequest) completePartition(
-	topic *kmsg.ProduceResponseTopic, resp *kmsg.ProduceResponseTopicPartition, a *replica.Appended,
-) {
-	if resp.ErrorCode != 0 {
-		return
-	}
-	acknowledged, err := a.Acknowledged()
-	if !acknowledged {
-		err = kerr.RequestTimedOut
-	}
-	if err != nil {
-		name, _ := topicOf(p.handlers.image(), p.req.Version >= produceTopicIDs, topic.Topic, topic.TopicID)
-		p.failPartition(kafka.TopicPartition{Topic: name, Partition: resp.Partition}, resp, err)
-	}
-}
-
-// finishUnacknowledged completes a request with acks=0. Such a request has no response, so an error closes the
-// connection, which makes the producer refresh its metadata.
-func (p *produceRequest) finishUnacknowledged() {
-	if p.failed > 0 {
+// finishUnacknowledged completes a request with acks=0, of whose writes the given number has failed. Such a request has
+// no response, so an error closes the connection, which makes the producer refresh its metadata.
+func (p *produceRequest) finishUnacknowledged(failed int) {
+	if failed > 0 {
 		p.request.Close(errUnacknowledged)
 	} else {
 		p.request.RespondNothing()
@@ -540,14 +483,15 @@ func (p *produceRequest) release() {
 	p.rc = request.Context{}
 	p.request = nil
 	p.handlers = nil
-	p.diskless = disklessProduce{}
+	p.conn = nil
 	if protocol.Elements(&p.req) > maxPooledPartitions {
 		return
 	}
-	clear(p.appended)
-	clear(p.schemaChecks)
-	p.schemaChecks = p.schemaChecks[:0]
-	clear(p.write.Batches)
+	clear(p.writes)
+	p.writes = p.writes[:0]
+	clear(p.awaited)
+	p.awaited = p.awaited[:0]
+	clear(p.transaction.Batches)
 	for i := range p.req.Topics {
 		for j := range p.req.Topics[i].Partitions {
 			// Drop the reference to the records, because their network buffer may already be in use for another

@@ -2,156 +2,186 @@ package records
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"sync/atomic"
-
-	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/coordinator/txn/txnstate"
 	"moldau.dev/moldau/broker/internal/remote/diskless"
 	"moldau.dev/moldau/broker/internal/replica"
-	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/broker/internal/replica/order"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// disklessProduce holds the batches of a Produce request that package diskless appends.
-type disklessProduce struct {
+// Package diskless appends the deferred writes of a Produce request (ADR 25). These are the batches of diskless topics,
+// and those that must not overtake such batches.
+type (
+	deferredWrite         = diskless.Write
+	forwardedVerification = diskless.Verification
+)
+
+// uploadSession is the state of a connection for its deferred writes.
+type uploadSession struct {
+	// session is nil until the first deferred write. It is set once, by the handler of a request.
 	session *diskless.Session
-	writes  []*diskless.Write
-	// slots holds the place of each write's result.
-	slots []resultSlot
-	// verified holds the verifications that other brokers have started.
-	verified map[kafka.TopicPartition]*diskless.Verification
 }
 
-// resultSlot locates a partition in produceRequest.appended and in the response.
-type resultSlot struct{ appended, topic, partition int }
-
-// isDiskless reports whether a batch for a replica must go through package diskless.
-func (p *produceRequest) isDiskless(r *replica.Replica) bool {
-	service := p.handlers.Diskless
-	if service == nil {
-		return false
+// mustDefer reports whether a write to a replica must go through package diskless.
+func (p *produceRequest) mustDefer(w *write, r *replica.Replica) bool {
+	if w.forwarded != nil {
+		return true
 	}
-	session := p.connection().diskless
-	return (session != nil || r.Log().Config().Tier.Diskless) && service.Takes(session, r, p.rc.IsSameRack())
+	service, session := p.handlers.Diskless, p.conn.uploads.session
+	mayApply := session != nil || r.Log().Mode().UploadsFirst
+	return service != nil && mayApply && service.Takes(session, r, p.rc.IsSameRack())
 }
 
-// forwardedVerifications returns the verifications for the transactional batches that this broker must forward.
-func (p *produceRequest) forwardedVerifications() (all []*diskless.Verification) {
+// forwardedVerifications sets write.forwarded for the transactional batches that this broker must forward to their
+// leaders, and returns one verification for each of their partitions.
+func (p *produceRequest) forwardedVerifications() []*diskless.Verification {
 	if p.handlers.Diskless == nil || !p.rc.IsSameRack() {
 		return nil
 	}
-	for tp, b := range p.write.Batches {
-		r, err := p.handlers.Replicas.Replica(tp)
-		if err != nil || !p.isDiskless(r) {
-			continue
+	t := &p.transaction
+	all := map[kafka.TopicPartition]*diskless.Verification{}
+	for i := range p.writes {
+		w := &p.writes[i]
+		if b, ok := t.Batches[w.tp]; ok && all[w.tp] == nil {
+			if r := p.forwardingReplica(w); r != nil {
+				all[w.tp] = &diskless.Verification{Replica: r, Verification: producerstate.Verification{
+					ProducerID: t.ID, ProducerEpoch: t.Epoch, BaseSequence: b.BaseSequence,
+					SupportsEpochBump: t.Version == txnstate.V2,
+				}}
+			}
 		}
-		if _, _, isLeader := r.Leadership(); !isLeader {
-			all = append(all, &diskless.Verification{Replica: r, Verification: producerstate.Verification{
-				ProducerID: p.write.ID, ProducerEpoch: p.write.Epoch, BaseSequence: b.BaseSequence,
-				SupportsEpochBump: p.write.Version == txnstate.V2,
-			}})
-		}
+		w.forwarded = all[w.tp]
 	}
-	return all
+	return slices.Collect(maps.Values(all))
+}
+
+// forwardingReplica returns the follower that must forward a write to its leader, or nil if there is none.
+func (p *produceRequest) forwardingReplica(w *write) *replica.Replica {
+	r, err := p.handlers.Replicas.Replica(w.tp)
+	if err != nil || !p.mustDefer(w, r) {
+		return nil
+	}
+	if _, _, isLeader := r.Leadership(); isLeader {
+		return nil
+	}
+	return r
 }
 
 // verifyForwarded lets the leaders start the verifications, and then continues like verifyTransaction.
 func (p *produceRequest) verifyForwarded(ctx context.Context, all []*diskless.Verification) {
 	p.handlers.Diskless.StartVerifications(ctx, all)
-	p.diskless.verified = map[kafka.TopicPartition]*diskless.Verification{}
 	for _, v := range all {
+		// An error goes through Submit, so that no later batch overtakes this one.
 		tp := v.Replica.TopicPartition()
-		b := p.write.Batches[tp]
-		b.IsStarted, b.Proof.Guard = true, v.Guard // An error goes through Submit, so that no later batch overtakes.
-		p.write.Batches[tp], p.diskless.verified[tp] = b, v
+		b := p.transaction.Batches[tp]
+		b.IsStarted = true
+		b.Proof.Guard = v.Guard
+		p.transaction.Batches[tp] = b
 	}
-	p.handlers.VerifyTransaction(ctx, &p.write, p.onVerified)
+	p.handlers.VerifyTransaction(ctx, &p.transaction, p.onVerified)
 }
 
-// addDisklessWrite validates the next batch of the request, and keeps it for submitDiskless.
+// deferWrite validates a batch, and keeps a copy in w.deferred for submitDeferred.
 //
 // Differs from Kafka: a diskless topic treats acks=1 like acks=all. Replicating a reference takes little time compared
 // with the upload before it.
-func (p *produceRequest) addDisklessWrite(
-	r *replica.Replica, batch record.Batch, proof producerstate.VerificationResult, hasPredecessor bool,
-) (replica.Appended, error) {
-	batch, bad, err := r.Log().Validate(batch)
-	if err != nil {
-		return replica.Appended{AppendInfo: storage.AppendInfo{RecordErrors: bad}}, err
+func (p *produceRequest) deferWrite(
+	w *write, r *replica.Replica, batch record.Batch, proof producerstate.VerificationResult, hasPredecessor bool,
+) (err error) {
+	if batch, w.result.RecordErrors, err = r.Log().Validate(batch); err != nil {
+		return err
 	}
-	w := &diskless.Write{Replica: r, Batch: batch, Acks: replica.AcksAll, Proof: proof, ProofEpoch: kafka.NoLeaderEpoch}
+	d := &diskless.Write{
+		Replica: r, Batch: batch, User: p.rc.FairnessKey(), Acks: replica.AcksAll,
+		Proof: proof, ProofEpoch: kafka.NoLeaderEpoch, HasPredecessor: hasPredecessor,
+	}
 	if p.req.Acks == int16(replica.AcksNone) {
-		w.Acks = replica.AcksNone
+		d.Acks = replica.AcksNone
 	}
-	d, topic := &p.diskless, len(p.resp.Topics)-1
-	if v := d.verified[r.TopicPartition()]; v != nil {
-		w.ProofEpoch, w.Err = v.Epoch, v.Err
+	if w.forwarded != nil {
+		d.ProofEpoch = w.forwarded.Epoch
+		d.Err = w.forwarded.Err
 	}
-	w.User, w.HasPredecessor = p.rc.FairnessKey(), hasPredecessor
-	p.handlers.Diskless.Admit(w)
-	d.writes = append(d.writes, w)
-	d.slots = append(d.slots, resultSlot{len(p.appended), topic, len(p.resp.Topics[topic].Partitions)})
-	p.written, p.stats = p.written+int64(batch.Count()), r.Stats()
-	return rejectedAppend(), nil
+	p.handlers.Diskless.Admit(d)
+	w.deferred = d
+	p.hasDeferred = true
+	return nil
 }
 
-// submitDiskless continues a request with diskless writes. The connection's next request can then join their upload.
-func (p *produceRequest) submitDiskless() {
-	service, r, state := p.handlers.Diskless, p.request, p.connection()
-	if state.diskless == nil {
-		state.diskless = new(diskless.Session)
+// submitDeferred continues a request with deferred writes. The connection's next request can then join their upload.
+func (p *produceRequest) submitDeferred() {
+	r, uploads := p.request, &p.conn.uploads
+	if uploads.session == nil {
+		uploads.session = new(diskless.Session)
 	}
-	conn, session, writes := r.Conn, state.diskless, p.diskless.writes
+	var deferred []*diskless.Write
+	for i := range p.writes {
+		if d := p.writes[i].deferred; d != nil {
+			deferred = append(deferred, d)
+		}
+	}
 	if p.req.Acks == int16(replica.AcksNone) {
-		r.Mute(service.Submit(session, writes, p.rc.IsSameRack(), func() {
-			for _, w := range writes {
-				service.Settle(session, w, w.Err)
-				if w.Err != nil {
-					conn.Drain() // As in finishUnacknowledged, nothing else can notify the producer.
-				}
-			}
-		}))
-		p.finishUnacknowledged()
+		r.Mute(p.handlers.Diskless.Submit(uploads.session, deferred, p.rc.IsSameRack(), p.settleUnacknowledged()))
+		p.finishUnacknowledged(p.buildResponse())
 		return
 	}
 	// The response may recycle the request, so it must wait both for the writes and for the end of this function.
 	var isSecond atomic.Bool
 	join := func() {
 		if isSecond.Swap(true) {
-			p.awaitDiskless()
+			p.collectDeferred()
+			p.await()
 		}
 	}
-	p.diskless.session = session
-	r.Mute(service.Submit(session, writes, p.rc.IsSameRack(), join))
+	r.Mute(p.handlers.Diskless.Submit(uploads.session, deferred, p.rc.IsSameRack(), join))
 	r.Release()
 	r.Park()
 	join()
 }
 
-// awaitDiskless puts the results of the diskless writes into the response, and waits for all acknowledgements.
-func (p *produceRequest) awaitDiskless() {
-	for i, w := range p.diskless.writes {
-		slot, a := p.diskless.slots[i], w.Appended
-		if w.Err != nil {
-			a = rejectedAppend()
+// settleUnacknowledged returns a function that settles the deferred writes of a request with acks=0. That function does
+// not use the request, which has been recycled by then.
+func (p *produceRequest) settleUnacknowledged() func() {
+	handlers, state, conn := p.handlers, p.conn, p.request.Conn
+	identities := map[*diskless.Write]order.Batch{}
+	for i := range p.writes {
+		if w := &p.writes[i]; w.deferred != nil {
+			identities[w.deferred] = w.identity
 		}
-		if includesLogStart(w.Err) {
-			a.LogStartOffset = w.Replica.Log().LogStartOffset()
-		}
-		p.appended[slot.appended] = a
-		tp := w.Replica.TopicPartition()
-		p.resp.Topics[slot.topic].Partitions[slot.partition] = p.partitionResponse(tp, &a, w.Err)
 	}
-	p.handlers.Replicas.Await(p.appended, millis(p.req.TimeoutMillis), p.onAcknowledged)
+	return func() {
+		for d, identity := range identities {
+			state.settle(handlers, d, identity, d.Err)
+			if d.Err != nil {
+				conn.Drain() // As in finishUnacknowledged, nothing else can notify the producer.
+			}
+		}
+	}
 }
 
-// settleDiskless tells package diskless what the response says about its writes.
-func (p *produceRequest) settleDiskless() {
-	for i, slot := range p.diskless.slots {
-		code := p.resp.Topics[slot.topic].Partitions[slot.partition].ErrorCode
-		p.handlers.Diskless.Settle(p.diskless.session, p.diskless.writes[i], kerr.ErrorForCode(code))
+// collectDeferred copies the results of the deferred writes, all of which have been appended or have failed.
+func (p *produceRequest) collectDeferred() {
+	for i := range p.writes {
+		switch w := &p.writes[i]; {
+		case w.deferred == nil:
+		case w.deferred.Err != nil:
+			w.err = w.deferred.Err
+			w.setLogStart(w.deferred.Replica, w.err)
+		default:
+			w.result = w.deferred.Appended
+			w.result.LogStartOffset = w.deferred.Replica.Log().LogStartOffset() // A forwarded result lacks it.
+		}
 	}
+}
+
+// settle records the error with which a deferred write ends for its producer, or nil.
+func (c *produceConnection) settle(h *Handlers, d *diskless.Write, identity order.Batch, err error) {
+	c.order.settle(identity, err)
+	h.Diskless.Settle(c.uploads.session, d)
 }

@@ -13,32 +13,30 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-// checkQueueRules validates a batch for a queue or a delay topic. It returns the append time in Unix milliseconds, or 0
+// checkHeaders validates a batch for a queue or a delay topic. It returns the append time in Unix milliseconds, or 0
 // if the log may choose it.
 //
 // Differs from Kafka: a topic with moldau.queue.enable or moldau.delay.target validates the headers deliver-at,
 // deliver-after and expires-at. Producer IDs whose first byte is 0x5d are reserved for delayed deliveries.
-func (p *produceRequest) checkQueueRules(r *replica.Replica, b record.Batch) (int64, []record.RecordError, error) {
-	switch queue := &r.Log().Config().Queue; {
+func (p *produceRequest) checkHeaders(r *replica.Replica, b record.Batch) (int64, []record.RecordError, error) {
+	switch check := r.Log().Mode().Headers; {
 	case extension.IsDelayProducer(b.ProducerID()):
 		return 0, nil, kafka.Errorf(kerr.InvalidRecord, "the producer ID is reserved: get one with InitProducerId")
-	case queue.Enabled && r.Log().Config().DeadLetterQueueGroupEnable:
-		return 0, nil, nil // Dead letters keep their headers, and a rejection would drop them.
-	case queue.Enabled:
+	case check == config.HeadersIgnored:
+		return 0, nil, nil
+	case check == config.HeadersImmediate:
 		bad, err := delay.CheckQueued(r.TopicPartition().Topic, b)
 		p.handlers.Delays.LogRejection(r.TopicPartition(), err)
 		return 0, bad, err
-	case !queue.IsDelayTopic():
-		return 0, nil, nil
-	case !p.mayWrite(queue.DelayTarget):
+	case !p.mayWrite(r.Log().Config().Queue.DelayTarget):
 		return 0, nil, kafka.Errorf(kerr.TopicAuthorizationFailed,
 			"writing to a delay topic also needs WRITE on the topic in its moldau.delay.target")
 	}
-	p.indexWait = max(p.indexWait, p.handlers.Delays.Throttle(r))
+	p.extraWait = max(p.extraWait, p.handlers.Delays.Throttle(r)) // The index may have to catch up.
 	admission, bad, err := p.handlers.Delays.Admit(r, b)
 	p.handlers.Delays.LogRejection(r.TopicPartition(), err)
 	if err == nil {
-		p.expansion += max(0, admission.Size-len(b))
+		p.extraBytes += max(0, admission.Size-len(b)) // The records are delivered without compression.
 	}
 	return admission.AppendMs, bad, err
 }
@@ -59,7 +57,8 @@ func (p *produceRequest) mayWrite(target string) bool {
 // schemaRules returns the topic whose schemas the records for a replica must match, and its settings.
 func (p *produceRequest) schemaRules(r *replica.Replica) (string, *config.SchemaValidation) {
 	c := r.Log().Config()
-	if c.Queue.IsDelayTopic() && p.rc.Allows(kmsg.ACLOperationWrite, request.Topic(c.Queue.DelayTarget)) {
+	isScheduled := r.Log().Mode().Headers == config.HeadersScheduled
+	if isScheduled && p.rc.Allows(kmsg.ACLOperationWrite, request.Topic(c.Queue.DelayTarget)) {
 		return c.Queue.DelayTarget, &p.handlers.TopicConfig(c.Queue.DelayTarget).Schemas
 	}
 	return r.TopicPartition().Topic, &c.Schemas

@@ -2,9 +2,87 @@ package records
 
 import (
 	"encoding/binary"
+	"errors"
+	"slices"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/protocol"
 )
+
+// buildResponse sets the topics of p.resp from the outcomes of the writes, and counts their errors in the metrics. It
+// returns the number of writes that have failed.
+func (p *produceRequest) buildResponse() (failed int) {
+	p.resp.Version = p.req.Version
+	p.resp.Topics = p.resp.Topics[:0]
+	p.resp.Brokers = p.resp.Brokers[:0]
+	var topic *kmsg.ProduceResponseTopic
+	for i := range p.writes {
+		w := &p.writes[i]
+		if i == 0 || w.topic != p.writes[i-1].topic {
+			topic = p.nextTopic(w.topic)
+		}
+		resp := kmsg.NewProduceResponseTopicPartition()
+		resp.Partition = w.tp.Partition
+		resp.LogStartOffset = int64(w.result.LogStartOffset)
+		if w.err == nil {
+			resp.BaseOffset = int64(w.result.FirstOffset)
+			resp.LogAppendTime = w.result.LogAppendTime
+		} else {
+			failed++
+			p.failPartition(w, &resp)
+		}
+		topic.Partitions = append(topic.Partitions, resp)
+	}
+	return failed
+}
+
+// nextTopic adds a topic to the response, reusing the memory of earlier responses.
+func (p *produceRequest) nextTopic(t *kmsg.ProduceRequestTopic) *kmsg.ProduceResponseTopic {
+	n := len(p.resp.Topics)
+	p.resp.Topics = slices.Grow(p.resp.Topics, 1)[:n+1]
+	topic := &p.resp.Topics[n]
+	before := topic.Partitions[:0]
+	*topic = kmsg.NewProduceResponseTopic()
+	topic.Topic = t.Topic
+	topic.TopicID = t.TopicID
+	topic.Partitions = slices.Grow(before, len(t.Partitions))
+	return topic
+}
+
+// failPartition sets the error of a write in its response entry. It adds a hint if this broker is not the leader.
+func (p *produceRequest) failPartition(w *write, resp *kmsg.ProduceResponseTopicPartition) {
+	resp.BaseOffset = noOffset
+	resp.LogAppendTime = noAppendTime
+	resp.ErrorCode = p.handlers.codeOf(kmsg.Produce, w.tp, w.err)
+	resp.ErrorMessage = protocol.Message(w.err)
+	for _, bad := range w.result.RecordErrors {
+		entry := kmsg.NewProduceResponseTopicPartitionErrorRecord()
+		entry.RelativeOffset = bad.Index
+		entry.ErrorMessage = protocol.Message(&kafka.Error{Message: bad.Message})
+		resp.ErrorRecords = append(resp.ErrorRecords, entry)
+	}
+	p.handlers.countError(kmsg.Produce, false, resp.ErrorCode, 1)
+	p.handlers.Replicas.StatsFor(w.tp.Topic).FailedProduces.Add(1)
+	if !errors.Is(w.err, kerr.NotLeaderForPartition) || p.req.Version < produceLeaderHints {
+		return
+	}
+	leader, epoch, ok := p.handlers.leaderHint(w.tp, &p.rc)
+	resp.CurrentLeader.LeaderID = int32(leader.id)
+	resp.CurrentLeader.LeaderEpoch = int32(epoch)
+	if ok && !slices.ContainsFunc(p.resp.Brokers, func(b kmsg.ProduceResponseBroker) bool {
+		return b.NodeID == int32(leader.id)
+	}) {
+		broker := kmsg.NewProduceResponseBroker()
+		broker.NodeID = int32(leader.id)
+		broker.Host = leader.host
+		broker.Port = leader.port
+		broker.Rack = leader.rack
+		p.resp.Brokers = append(p.resp.Brokers, broker)
+	}
+}
 
 // appendProduceResponse appends the body of a successful Produce response (versions 3 to 13) to dst. It does not encode
 // error messages, record errors or leader hints, so responses with errors are encoded by kmsg. This function exists

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/internal/base/fair"
@@ -35,8 +36,7 @@ const registryTimeout = 5 * time.Second
 // If the local schema registry must first catch up to find an ID, checkSchemas returns immediately and continues on
 // another goroutine.
 func (p *produceRequest) checkSchemas(ctx context.Context, next func(*produceRequest, context.Context)) {
-	p.collectSchemaChecks()
-	if len(p.schemaChecks) == 0 {
+	if !p.collectSchemaChecks() {
 		next(p, ctx)
 		return
 	}
@@ -57,36 +57,29 @@ func (p *produceRequest) checkSchemas(ctx context.Context, next func(*produceReq
 	}()
 }
 
-// collectSchemaChecks selects the batches that need schema validation. A topic without validation costs only one
-// replica lookup.
-func (p *produceRequest) collectSchemaChecks() {
-	first := 0
-	for i, topic := range p.topics {
-		partitions := p.req.Topics[i].Partitions
-		for j := 0; j < len(partitions) && topic.err == nil; j++ {
-			r, err := p.handlers.Replicas.Replica(kafka.TopicPartition{
-				Topic:     topic.name,
-				Partition: partitions[j].Partition,
-			})
-			if err != nil {
-				continue
-			}
-			name, rules := p.schemaRules(r)
-			if !rules.Enabled() {
-				break
-			}
-			if batch, err := record.ReadProduce(partitions[j].Records, p.req.Version); err == nil {
-				p.schemaChecks = append(p.schemaChecks, make([]schemaCheck, first+j+1-len(p.schemaChecks))...)
-				p.schemaChecks[first+j] = schemaCheck{
-					topic:    name,
-					rules:    rules,
-					batch:    batch,
-					Findings: validation.Findings{NeedsCatchUp: true},
-				}
-			}
+// collectSchemaChecks sets write.schema for the batches that need schema validation, and reports whether there are any.
+// A topic without validation costs only one replica lookup.
+func (p *produceRequest) collectSchemaChecks() (hasChecks bool) {
+	var unchecked *kmsg.ProduceRequestTopic
+	for i := range p.writes {
+		w := &p.writes[i]
+		if w.err != nil || w.topic == unchecked {
+			continue
 		}
-		first += len(partitions)
+		r, err := p.handlers.Replicas.Replica(w.tp)
+		if err != nil {
+			continue
+		}
+		name, rules := p.schemaRules(r)
+		if !rules.Enabled() {
+			unchecked = w.topic
+		} else if batch, err := record.ReadProduce(w.records, p.req.Version); err == nil {
+			w.schema = &schemaCheck{topic: name, rules: rules, batch: batch}
+			w.schema.NeedsCatchUp = true
+			hasChecks = true
+		}
 	}
+	return hasChecks
 }
 
 // validateSchemaIDs validates the schema IDs of the batches that still need validation. It reports whether any batch
@@ -98,8 +91,8 @@ func (p *produceRequest) validateSchemaIDs(
 	if registryErr != nil {
 		registryErr = fmt.Errorf("the topic %s cannot be read: %w", kafka.SchemasTopic, registryErr)
 	}
-	for i := range p.schemaChecks {
-		if in := &p.schemaChecks[i]; in.NeedsCatchUp {
+	for i := range p.writes {
+		if in := p.writes[i].schema; in != nil && in.NeedsCatchUp {
 			in.err = registryErr
 			if registryErr == nil {
 				in.Findings, in.err = inspector.Inspect(ctx, in.topic, in.rules, in.batch)
@@ -110,20 +103,20 @@ func (p *produceRequest) validateSchemaIDs(
 	return inconclusive
 }
 
-// schemaError returns an error if schema validation forbids appending the next batch of the request. A batch that could
-// not be validated gets an error that every producer retries, unless the broker has no schema registry at all.
+// schemaError returns an error if schema validation forbids appending a write. A batch that could not be validated
+// gets an error that every producer retries, unless the broker has no schema registry at all.
 //
 // Differs from Kafka: a topic can reject records that have no valid schema ID, through configs such as
 // confluent.value.schema.validation. Kafka does not have these configs, so DescribeConfigs lists them only where they
 // are set.
-func (p *produceRequest) schemaError(r *replica.Replica) ([]record.RecordError, error) {
+func (p *produceRequest) schemaError(w *write, r *replica.Replica) ([]record.RecordError, error) {
 	_, rules := p.schemaRules(r)
 	if !rules.Enabled() {
 		return nil, nil
 	}
 	var in schemaCheck
-	if next := len(p.appended); next < len(p.schemaChecks) {
-		in = p.schemaChecks[next]
+	if w.schema != nil {
+		in = *w.schema
 	}
 	if in.err == nil {
 		r.Stats().InvalidSchemaRecords.Add(int64(in.Count))

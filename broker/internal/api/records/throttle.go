@@ -30,13 +30,13 @@ func busyFor(began time.Time) time.Duration {
 // requests while the response is pending.
 func (p *produceRequest) throttle(busy time.Duration) int32 {
 	quotas, client := p.rc.Node.Quotas, p.rc.QuotaClient()
-	wait := quotas.RecordProduce(client, p.request.Size+p.expansion)
+	wait := quotas.RecordProduce(client, p.request.Size+p.extraBytes)
 	if p.req.Acks != int16(replica.AcksNone) {
 		wait = quotas.RecordRequest(client, busy, p.request.Size, wait)
 	} else {
 		quotas.RecordExempt(busy, p.request.Size)
 	}
-	wait = max(wait, p.indexWait)
+	wait = max(wait, p.extraWait)
 	if wait > 0 {
 		p.request.Mute(wait)
 	}

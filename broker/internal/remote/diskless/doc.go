@@ -4,7 +4,8 @@
 // A batch takes these steps on the broker that receives it:
 //
 //  1. The Produce handler validates it, Admit reserves memory, and Submit adds it to the open object (write.go).
-//  2. The object is closed when it is full, or as soon as the rate of uploads allows, and is uploaded (upload.go).
+//  2. The object is closed when it is full, or as soon as the rate of uploads allows (pipeline.go), and is
+//     uploaded (upload.go).
 //  3. After all earlier objects, its references go to their leaders, which append them (append.go).
 //  4. The Produce handler responds when the local high watermark has passed the reference.
 //

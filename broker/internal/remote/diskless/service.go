@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -67,13 +66,16 @@ type Service struct {
 	uploads     replica.TransferStats
 	uploadTimes histogram.Durations
 
-	// ctx ends when Run does. tasks counts the goroutines that Run must wait for.
-	ctx    context.Context
-	cancel context.CancelFunc
-	tasks  sync.WaitGroup
+	// produced and sameRack are the values of storetag.DisklessStatus.
+	produced, sameRack atomic.Int64
 
-	mu sync.Mutex // mu guards the buffer, and all Sessions. It is never held during I/O or a copy of records.
-	buffer
+	// The pipeline's ctx ends when Run does. Its mu also guards the fields below.
+	pipeline
+	// sequence is the last number in an object's ID.
+	sequence int64
+	// uploadErr is the result of the last upload, which has ended at uploadedAt.
+	uploadErr  error
+	uploadedAt time.Time
 }
 
 // IsSupported reports whether a broker with these settings can write diskless topics. The broker does not encrypt
@@ -86,7 +88,7 @@ func IsSupported(settings config.StoreSettings) bool {
 // New returns a Service and registers it with o.Replicas. The caller must call Run.
 func New(o Options) (_ *Service, err error) {
 	s := &Service{opts: o, id: record.WriterID{Broker: o.NodeID, Process: rand.Int64()}, peers: newPeers(o)}
-	s.shares = map[string]int64{}
+	s.init(func() *config.DisklessSettings { return &o.Config().Store.Diskless }, s.store, s.dispatch)
 	s.suspended.Store(new(string))
 	s.objects = objects.New(objects.Options{
 		NodeID: o.NodeID, Store: o.Tier.Store(), Image: o.Replicas.Image, Config: s.settings, Ask: s.askForRange,
@@ -98,22 +100,15 @@ func New(o Options) (_ *Service, err error) {
 	if err != nil {
 		return nil, err
 	}
-	s.ctx, s.cancel = context.WithCancel(context.Background())
 	o.Replicas.SetResolver(s.Resolver)
 	return s, nil
 }
-
-func (s *Service) settings() *config.DisklessSettings { return &s.opts.Config().Store.Diskless }
 
 // Run performs the background work until ctx is done. It then fails the batches that are still waiting.
 func (s *Service) Run(ctx context.Context) error {
 	s.tasks.Go(s.runCleanup)
 	s.Resolver.Run(ctx)
-	s.mu.Lock()
-	s.cancel()
-	s.closeObjectLocked()
-	s.mu.Unlock()
-	s.tasks.Wait()
+	s.stop()
 	for _, client := range s.peers {
 		client.Close()
 	}
@@ -157,7 +152,7 @@ func (s *Service) Status() storetag.DisklessStatus {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	status.BufferBytes, status.RejectedBatches = s.buffered, s.rejected
-	status.ProducedBytes, status.SameRackBytes = s.produced, s.sameRack
+	status.ProducedBytes, status.SameRackBytes = s.produced.Load(), s.sameRack.Load()
 	// Let the error expire, because an idle broker has no upload that would clear it.
 	if s.uploadErr != nil && time.Since(s.uploadedAt) < 5*time.Minute {
 		status.UploadError = s.uploadErr.Error()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"moldau.dev/moldau/broker/internal/remote/cache"
 	"moldau.dev/moldau/broker/internal/remote/tiering/remotemeta"
 	"moldau.dev/moldau/broker/internal/remote/tiering/remoteread"
 	"moldau.dev/moldau/broker/internal/replica"
@@ -37,7 +38,7 @@ func (p *partition) remoteLog() *remoteread.Log {
 	return remote
 }
 
-// Read implements replica.Tier.
+// Read implements replica.RemoteReader.
 func (m *Manager) Read(r *replica.Replica, q replica.RemoteRead) (replica.RemoteRecords, error) {
 	p := m.partitionOf(r)
 	// Outdated metadata can name a segment that compaction has replaced. A reader would get its deleted values, and
@@ -78,16 +79,10 @@ func (p *partition) mustAwaitMetadata() bool {
 	return !p.currentTerm().synced.Load() // A sync that has just ended may have missed the flag.
 }
 
-// clientError converts the failure of a remote read. It omits the details, which name the store.
-//
-// Differs from Kafka: a fetch gets the retriable KAFKA_STORAGE_ERROR if the object store fails, and CORRUPT_MESSAGE if
-// an object is damaged. Kafka returns UNKNOWN_SERVER_ERROR in the first case, and the damaged bytes in the second.
+// clientError converts the failure of a remote read.
 func (p *partition) clientError(err error) error {
 	// A missing object may have been replaced by a segment that this broker does not know yet, so the client retries.
-	if remoteread.IsDamage(err) && !errors.Is(err, fs.ErrNotExist) {
-		return kafka.Errorf(kerr.CorruptMessage, "remote records of %v are damaged: run 'moldau store status'", p.id)
-	}
-	return kafka.Errorf(kerr.KafkaStorageError, "cannot read remote records of %v: run 'moldau store status'", p.id)
+	return cache.ClientError("remote", p.id, remoteread.IsDamage(err) && !errors.Is(err, fs.ErrNotExist))
 }
 
 // FetchMaxWait implements replica.Tier.

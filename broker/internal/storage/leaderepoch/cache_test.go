@@ -368,3 +368,26 @@ func FuzzOpen(f *testing.F) {
 		}
 	})
 }
+
+func TestFloatingEpochAlwaysBeginsAtTheLogEnd(t *testing.T) {
+	c := cacheOf([2]int64{2, 0}, [2]int64{20, 10})
+	c.Observe(5, 10)
+	wantEntries(t, c, [2]int64{2, 0}, [2]int64{20, 10})
+
+	c.SetFloating(20)
+	c.Observe(5, 10)
+	c.Observe(4, 12)
+	wantEntries(t, c, [2]int64{2, 0}, [2]int64{5, 10})
+	for requested, want := range map[kafka.LeaderEpoch]Entry{
+		2: {2, 10}, 5: {5, 15}, 6: {5, 15}, 19: {5, 15}, 20: {20, 15}, 21: {kafka.NoLeaderEpoch, UndefinedOffset},
+	} {
+		if epoch, end := c.EndOffsetFor(requested, 15); (Entry{epoch, end}) != want {
+			t.Errorf("epoch %d ends as epoch %d at %d, want %v", requested, epoch, end, want)
+		}
+	}
+
+	c.SetFloating(0)
+	if epoch, _ := c.EndOffsetFor(20, 15); epoch != kafka.NoLeaderEpoch {
+		t.Errorf("the epoch 20 is still known as %d", epoch)
+	}
+}

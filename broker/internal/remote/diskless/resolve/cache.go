@@ -13,7 +13,6 @@ package resolve
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"log/slog"
 	"maps"
 	"path/filepath"
@@ -25,6 +24,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"moldau.dev/moldau/broker/internal/remote/cache"
 	"moldau.dev/moldau/broker/internal/remote/diskless/objects"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/storage"
@@ -49,8 +49,6 @@ const (
 	followerTTL = 30 * time.Second
 )
 
-var runLimits = segment.Limits{IndexInterval: 16 << 10, OwnerPreallocates: true}
-
 // Options configures a Cache. All fields are required.
 type Options struct {
 	Replicas *replica.Manager
@@ -67,15 +65,15 @@ type Options struct {
 // Cache implements replica.Resolver. It is safe for concurrent use.
 type Cache struct {
 	opts Options
-	dir  *segment.Dir
+	dir  *cache.Dir
 	// recentMemory and backlogMemory limit the bytes that are being resolved. They are separate, so that readers of a
 	// backlog cannot delay those of new records.
 	recentMemory, backlogMemory *semaphore.Weighted
 	// readerMemory limits the part of backlogMemory that one reader uses. A hash of its name selects the element.
 	readerMemory [64]*semaphore.Weighted
-	// size and limit are the current and the maximum size of all runs in bytes. runs counts the runs ever created.
-	size, limit, runs atomic.Int64
-	lastFailure       atomicptr.Of[failure]
+	// size and limit are the current and the maximum size of all runs in bytes.
+	size, limit atomic.Int64
+	lastFailure atomicptr.Of[failure]
 	// diskFailedAt is the time of the last failed write to the disk, or nil.
 	diskFailedAt atomicptr.Of[time.Time]
 	// led holds the partitions with references that this broker leads.
@@ -118,13 +116,13 @@ type run struct {
 
 // New returns an empty Cache. The caller must call Run.
 func New(o Options) (*Cache, error) {
-	c := &Cache{
-		opts: o, partitions: map[*replica.Replica]*partition{},
-		dir:          segment.NewDir(o.FS, filepath.Join(o.Dir, cacheDir), segment.NewHandles(maxOpenFiles)),
-		recentMemory: semaphore.NewWeighted(maxResolvingBytes), backlogMemory: semaphore.NewWeighted(maxResolvingBytes),
+	dir, err := cache.Open(o.FS, filepath.Join(o.Dir, cacheDir), maxOpenFiles)
+	if err != nil {
+		return nil, err
 	}
-	if err := o.FS.RemoveAll(c.dir.Path()); err != nil {
-		return nil, fmt.Errorf("clear the cache of diskless topics: %w", err)
+	c := &Cache{
+		opts: o, dir: dir, partitions: map[*replica.Replica]*partition{},
+		recentMemory: semaphore.NewWeighted(maxResolvingBytes), backlogMemory: semaphore.NewWeighted(maxResolvingBytes),
 	}
 	for i := range c.readerMemory {
 		c.readerMemory[i] = semaphore.NewWeighted(maxReaderBytes)
@@ -155,7 +153,7 @@ func (c *Cache) Run(ctx context.Context) {
 	for _, p := range c.all() {
 		p.close()
 	}
-	_ = c.opts.FS.RemoveAll(c.dir.Path()) // The next start tries again.
+	_ = c.dir.Remove() // The next start tries again.
 }
 
 // Stats returns the current and the maximum size of the cache in bytes, and a failure of the last minute or nil.
@@ -223,7 +221,7 @@ func (p *partition) add(generation storage.Generation, batches []record.Batch) e
 		}
 		r, before := p.runs[i], p.runs[i].segment.Size()
 		r.usedAt = now
-		err := r.segment.Append(b, runLimits)
+		err := r.segment.Append(b, cache.Limits)
 		p.c.size.Add(r.segment.Size() - before)
 		if err != nil {
 			p.removeLocked(func(other *run) bool { return other == r })
@@ -239,17 +237,18 @@ func (c *Cache) canExtend(r *run, b record.Batch, isLeader bool) bool {
 		r.segment.Size() < min(maxRunBytes, c.limit.Load()/16) && (isLeader || time.Since(r.createdAt) < followerTTL)
 }
 
-func (p *partition) insertRunLocked(i int, base kafka.Offset) error {
+func (p *partition) insertRunLocked(i int, base kafka.Offset) (err error) {
 	c := p.c
-	fsys, dir, isInMemory := c.opts.FS, c.dir, c.avoidsDisk()
+	dir, isInMemory := c.dir, c.avoidsDisk()
 	if isInMemory {
-		fsys = memfs.New()
-		dir = segment.NewDir(fsys, dir.Path(), segment.NewHandles(maxOpenFiles))
+		if dir, err = cache.Open(memfs.New(), "/"+cacheDir, maxOpenFiles); err != nil {
+			return err
+		}
 	}
-	if err := fsys.MkdirAll(c.dir.Path(), 0o755); err != nil {
+	file, err := dir.NewSegment(base)
+	if err != nil {
 		return err
 	}
-	file := segment.NewTemporary(dir, fmt.Sprint(c.runs.Add(1), "-"), base)
 	p.runs = slices.Insert(p.runs, i, &run{segment: file, createdAt: time.Now(), isInMemory: isInMemory})
 	c.size.Add(runOverhead)
 	return nil
@@ -267,7 +266,7 @@ func (p *partition) removeLocked(isUnwanted func(*run) bool) {
 			return false
 		}
 		p.c.size.Add(-r.segment.Size() - runOverhead)
-		_ = r.segment.Remove() // The whole directory is removed at the next start.
+		cache.Discard(r.segment)
 		return true
 	})
 }

@@ -6,8 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
-
+	"moldau.dev/moldau/broker/internal/remote/cache"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/base/atomicptr"
@@ -15,12 +14,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
-const (
-	// maxFills limits the concurrent fills of one partition.
-	maxFills = 8
-	// failureTTL is the time for which reads get the error of a fill, before the next one tries again.
-	failureTTL = time.Second
-)
+// maxFills limits the concurrent fills of one partition.
+const maxFills = 8
 
 // failure describes a fill that could not resolve the batch at an offset.
 type failure struct {
@@ -29,28 +24,22 @@ type failure struct {
 	err    error
 }
 
-// clientError converts a failure to resolve references. It omits the details, which name the store.
 func clientError(r *replica.Replica, err error) error {
-	if IsDamage(err) {
-		return kafka.Errorf(kerr.CorruptMessage, "diskless records of %v are damaged: run 'moldau store status'",
-			r.TopicPartition())
-	}
-	return kafka.Errorf(kerr.KafkaStorageError, "cannot read diskless records of %v: run 'moldau store status'",
-		r.TopicPartition())
+	return cache.ClientError("diskless", r.TopicPartition(), IsDamage(err))
 }
 
-// Read implements replica.Resolver.
-func (c *Cache) Read(r *replica.Replica, q replica.RemoteRead) (storage.Slice, error) {
+// Read implements replica.RemoteReader.
+func (c *Cache) Read(r *replica.Replica, q replica.RemoteRead) (replica.RemoteRecords, error) {
 	p := c.partitionOf(r)
 	p.lock()
 	defer p.mu.Unlock()
 	slice, run := p.readLocked(q)
 	if run == nil {
 		if err := p.failureLocked(q.From); err != nil {
-			return slice, clientError(r, err)
+			return replica.RemoteRecords{}, clientError(r, err)
 		}
 		p.startFillLocked(q.From, q.Reader)
-		return slice, replica.ErrRemotePending
+		return replica.RemoteRecords{}, replica.ErrRemotePending
 	}
 	next := run.segment.NextOffset()
 	if _, isCached := p.findLocked(next); !isCached && next < q.UpTo &&
@@ -60,7 +49,7 @@ func (c *Cache) Read(r *replica.Replica, q replica.RemoteRead) (storage.Slice, e
 			slice.UpperBound = q.UpTo // The fill will extend the result, so a fetch may keep waiting for its minimum.
 		}
 	}
-	return slice, nil
+	return replica.RemoteRecords{Records: slice}, nil
 }
 
 // readLocked reads from the run that has q.From, and returns that run. It returns nil if there is no readable one.
@@ -80,7 +69,7 @@ func (p *partition) readLocked(q replica.RemoteRead) (storage.Slice, *run) {
 }
 
 func (p *partition) failureLocked(offset kafka.Offset) error {
-	p.failures = slices.DeleteFunc(p.failures, func(f *failure) bool { return time.Since(f.at) >= failureTTL })
+	p.failures = slices.DeleteFunc(p.failures, func(f *failure) bool { return time.Since(f.at) >= cache.FailureTTL })
 	for _, f := range p.failures {
 		if f.offset == offset {
 			return f.err

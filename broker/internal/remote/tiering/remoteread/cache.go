@@ -4,18 +4,15 @@ import (
 	"container/list"
 	"context"
 	"errors"
-	"fmt"
-	"path/filepath"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"moldau.dev/moldau/broker/internal/base/slots"
 	"moldau.dev/moldau/broker/internal/base/throttle"
+	"moldau.dev/moldau/broker/internal/remote/cache"
 	"moldau.dev/moldau/broker/internal/remote/tiering/layout"
 	"moldau.dev/moldau/broker/internal/remote/tiering/remotemeta"
-	"moldau.dev/moldau/broker/internal/storage/segment"
 	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -50,9 +47,8 @@ const (
 	// entryOverhead is the number of bytes that an entry in memory counts for, in addition to its value.
 	entryOverhead = 1 << 10
 	maxOpenFiles  = 128
-	// A failure is returned to readers for failureTTL, and damage for damageTTL, before the download is repeated.
-	failureTTL = time.Second
-	damageTTL  = 10 * time.Second
+	// damageTTL replaces cache.FailureTTL for damage.
+	damageTTL = 10 * time.Second
 	// unreadTTL is the time after which a chunk that no consumer has read may be evicted.
 	unreadTTL = 10 * time.Second
 )
@@ -61,7 +57,7 @@ const (
 type Cache struct {
 	opts      Options
 	chunkSize int64
-	dir       *segment.Dir
+	dir       *cache.Dir
 	throttle  throttle.Throttle
 	downloads slots.Pool
 	// indexDownloads is a separate pool, because the download of a chunk waits for an index.
@@ -80,7 +76,6 @@ type Cache struct {
 	unread lru
 	// loading counts the chunks that are being downloaded or wait for a slot.
 	loading usage
-	files   int64 // files is the number of files that have been created.
 }
 
 // key identifies an entry. part is the number of a chunk, or one of the negative constants below.
@@ -163,13 +158,14 @@ func (e *entry) moveTo(to *lru, cost int64) {
 
 // New returns an empty Cache, and removes the files of an earlier one. The caller must call Close.
 func New(o Options) (*Cache, error) {
-	if err := o.FS.RemoveAll(o.Dir); err != nil {
-		return nil, fmt.Errorf("clear the cache of remote records: %w", err)
+	dir, err := cache.Open(o.FS, o.Dir, maxOpenFiles)
+	if err != nil {
+		return nil, err
 	}
 	c := &Cache{
 		opts:      o,
 		chunkSize: min(maxChunkSize, o.Config().CacheBytes/minChunks),
-		dir:       segment.NewDir(o.FS, o.Dir, segment.NewHandles(maxOpenFiles)),
+		dir:       dir,
 		throttle:  throttle.New(),
 		downloads: slots.New(func() int { return o.Config().Readers }),
 		emptied:   &segmentSet{ids: map[kafka.UUID]bool{}},
@@ -187,7 +183,7 @@ func (c *Cache) Close() error {
 	c.mu.Unlock()
 	c.loaders.Wait()
 	c.Clear()
-	return c.opts.FS.RemoveAll(c.opts.Dir)
+	return c.dir.Remove()
 }
 
 // Stats returns the disk space in bytes that the cache uses or has reserved, and the number of chunks that are loading.
@@ -242,8 +238,7 @@ func (c *Cache) removeLocked(e *entry) []*chunk {
 // discard removes the files of chunks. Records that are being sent stay readable.
 func discard(chunks []*chunk) {
 	for _, ch := range chunks {
-		ch.records.Retire()
-		_ = ch.records.Remove() // The whole directory is removed at the next start.
+		cache.Discard(ch.records)
 	}
 }
 
@@ -253,7 +248,7 @@ func (c *Cache) lookupLocked(k key) *entry {
 	if e == nil || e.waiters != nil || e.err == nil {
 		return e
 	}
-	if age := time.Since(e.loadedAt); age < failureTTL || IsDamage(e.err) && age < damageTTL {
+	if age := time.Since(e.loadedAt); age < cache.FailureTTL || IsDamage(e.err) && age < damageTTL {
 		return e
 	}
 	c.removeLocked(e)
@@ -365,17 +360,5 @@ func await[T any](ctx context.Context, lookup func() (T, error)) (T, error) {
 	}
 }
 
-// newFileName returns a prefix that makes the names of a new temporary file unique, and creates the directory.
-func (c *Cache) newFileName() (string, error) {
-	c.mu.Lock()
-	c.files++
-	prefix := strconv.FormatInt(c.files, 10) + "-"
-	c.mu.Unlock()
-	return prefix, c.opts.FS.MkdirAll(c.opts.Dir, 0o755)
-}
-
 // TempPath returns the path for a temporary file, which does not count towards the size of the cache.
-func (c *Cache) TempPath() (string, error) {
-	prefix, err := c.newFileName()
-	return filepath.Join(c.opts.Dir, prefix+"temporary"), err
-}
+func (c *Cache) TempPath() (string, error) { return c.dir.TempPath() }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"unsafe"
 
+	"moldau.dev/moldau/broker/internal/remote/cache"
 	"moldau.dev/moldau/broker/internal/remote/tiering/layout"
 	"moldau.dev/moldau/broker/internal/remote/tiering/remotemeta"
 	"moldau.dev/moldau/broker/internal/storage/segment"
@@ -288,20 +289,17 @@ func (c *Cache) cachedTableLocked(at position) *chunkTable {
 	return table
 }
 
-// chunkLimits makes the index of a chunk small enough to stay in memory.
-var chunkLimits = segment.Limits{IndexInterval: 16 << 10, OwnerPreallocates: true}
-
 func (c *Cache) download(ctx context.Context, p remotemeta.Partition, at position, isUrgent bool) (*chunk, error) {
 	table, err := c.awaitTable(ctx, p, at.piece.Segment)
 	if err != nil {
 		c.opts.OnDownload(p, 0, err)
 		return nil, err
 	}
-	prefix, err := c.newFileName()
+	records, err := c.dir.NewSegment(at.piece.Start)
 	if err != nil {
 		return nil, cacheError(err)
 	}
-	ch := &chunk{records: segment.NewTemporary(c.dir, prefix, at.piece.Start)}
+	ch := &chunk{records: records}
 	purpose := Purpose{Kind: admission.Download, IsUrgent: isUrgent}
 	var recordsEnd kafka.Offset
 	err = table.segment.stream(ctx, purpose, table.span(at.n), func(batches []byte) error {
@@ -310,7 +308,7 @@ func (c *Cache) download(ctx context.Context, p remotemeta.Partition, at positio
 		}
 		ch.transactional = ch.transactional || mayBeTransactional(batches)
 		recordsEnd = max(recordsEnd, endOfRecords(batches))
-		return cacheError(ch.records.Append(batches, chunkLimits))
+		return cacheError(ch.records.Append(batches, cache.Limits))
 	})
 	if err == nil {
 		end := ch.records.NextOffset()

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/replica/order"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/protocol"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -65,18 +66,18 @@ func TestBatchDoesNotOvertakeRejectedFirstBatch(t *testing.T) {
 	})
 	withFixture(t, "too many rejections and no retry", func(_ *testing.T, w *fixture) {
 		c := w.dial()
-		for producer := range kafka.ProducerID(maxPendingRetries + 1) {
+		for producer := range kafka.ProducerID(order.MaxRejected + 1) {
 			w.wantProduce(c, producer, 0, kerr.UnknownTopicOrPartition)
 		}
 		w.create("events", []kafka.NodeID{1})
-		w.wantProduce(c, maxPendingRetries, 1, kerr.NotEnoughReplicas)
-		w.wantProduce(c, maxPendingRetries, 0, nil)
-		w.wantProduce(c, maxPendingRetries, 1, nil)
+		w.wantProduce(c, order.MaxRejected, 1, kerr.NotEnoughReplicas)
+		w.wantProduce(c, order.MaxRejected, 0, nil)
+		w.wantProduce(c, order.MaxRejected, 1, nil)
 		w.wantProduce(c, 8, 0, nil) // This makes room for a producer whose state has expired.
-		w.wantProduce(c, 2*maxPendingRetries, 5, kerr.NotEnoughReplicas)
-		w.wantProduce(c, 2*maxPendingRetries, 5, nil)
+		w.wantProduce(c, 2*order.MaxRejected, 5, kerr.NotEnoughReplicas)
+		w.wantProduce(c, 2*order.MaxRejected, 5, nil)
 		w.wantProduce(c, 7, 1, kerr.NotEnoughReplicas)
-		time.Sleep(retryWindow) // The time is virtual.
+		time.Sleep(order.RejectedTTL) // The time is virtual.
 		w.wantProduce(c, 7, 1, nil)
 	})
 }
