@@ -107,7 +107,7 @@ e2e: build ## test the binary as a process, with short runs of the crash, hostil
 	$(E2E) -timeout 20m ./test/e2e/process ./test/faults/crash ./test/faults/hostile ./test/faults/soak $(BINARY)
 
 # PREVIOUS is the binary of the last release. By default it is built from the Git history, so the clone must be complete.
-RELEASED := 680eef60
+RELEASED := 3e2791de
 PREVIOUS ?= bin/moldau-$(RELEASED)
 
 # SCALE_BASELINE is the commit with which the benchmark group scale compares.

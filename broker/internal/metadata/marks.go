@@ -10,9 +10,8 @@ import (
 )
 
 // A mark is a durable fact of the controller for which Apache Kafka has no record type, such as a decommission. It is
-// stored as a config of markResource, with a JSON value. Apache Kafka and Moldau 0.1 keep such a config in their
-// snapshots and otherwise ignore it. The config APIs reject a negative broker ID, so a client can neither see nor
-// change a mark.
+// stored as a config of markResource, with a JSON value. Apache Kafka keeps such a config in its snapshots and
+// otherwise ignores it. The config APIs reject a negative broker ID, so a client can neither see nor change a mark.
 var markResource = ConfigResource{Type: ResourceBroker, Name: "-1"}
 
 // These are the names of the marks. A node ID follows each prefix.

@@ -38,8 +38,8 @@ The exit code is 1 if there is a warning or a critical finding, or if the cluste
 unreachable. Otherwise it is 4 if a check could not run completely, and 0 if all could.
 
 The user needs Describe and DescribeConfigs on the cluster and on all topics, and Describe
-on all groups. Apache Kafka and Moldau 0.1 do not provide the facts for some checks. The
-output names those checks.`,
+on all groups. Apache Kafka does not provide the facts for some checks. The output names
+those checks.`,
 		Example: `  moldau doctor
   moldau doctor --skip open-listeners,skew
   moldau doctor --fail-on critical -o json`,

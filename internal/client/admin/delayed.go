@@ -35,7 +35,8 @@ const (
 func (cl *Client) EnableDelays(ctx context.Context, topic string) (_ []ChangedTopic, err error) {
 	defer convertError(&err)
 	name := topic + delaySuffix
-	// A delay topic ignores retention. After a rollback, Moldau 0.2 would apply it and delete waiting records.
+	// A delay topic ignores retention. After a return to Apache Kafka, the brokers would apply it and delete
+	// waiting records.
 	req, settings, err := cl.requestLike(ctx, topic, name, Config{config.DelayTargetKey, &topic},
 		Config{"retention.ms", new("-1")}, Config{"retention.bytes", new("-1")})
 	if err != nil {

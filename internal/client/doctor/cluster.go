@@ -37,9 +37,6 @@ type node struct {
 	access    nodetag.Access
 }
 
-// oldMoldau is the only release of Moldau that makes no reports.
-const oldMoldau = "Moldau 0.1.0"
-
 func newCluster(facts *Facts) *cluster {
 	c := &cluster{Facts: facts, topics: map[string]*admin.TopicInventory{}, local: true}
 	for i := range facts.Topics {
@@ -68,9 +65,6 @@ func newNode(inventory admin.NodeInventory) node {
 		n.software, n.listeners, n.access = "Moldau "+r.Version, r.Listeners, r.Access
 	} else if n.Configs != nil {
 		n.software = "Apache Kafka " + n.Version
-		if _, ok := n.Configs["moldau.http.listener"]; ok {
-			n.software = oldMoldau
-		}
 		n.listeners, n.access = configuredListeners(n.Configs), nodetag.AccessOf(config.Policy(n.Configs))
 	}
 	return n
@@ -198,7 +192,7 @@ func explain(err error, permission string) string {
 	case errors.Is(err, admin.ErrUnauthorized):
 		return "the user lacks the " + permission
 	case errors.Is(err, nodetag.ErrUnsupported), errors.Is(err, operations.ErrUnsupported):
-		return needsMoldau
+		return "this needs Moldau 0.2 or later"
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled): // Gather cancels late requests.
 		return "the request has timed out"
 	case isRejection:
@@ -207,8 +201,6 @@ func explain(err error, permission string) string {
 		return strings.ReplaceAll(err.Error(), "\n", "; ")
 	}
 }
-
-const needsMoldau = "this needs Moldau 0.2 or later"
 
 // omitUnreported records that a check lacks the report of a node.
 func (e *examination) omitUnreported(n *node) {

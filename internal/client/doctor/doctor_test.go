@@ -521,10 +521,6 @@ func missingFactScenarios() []scenario {
 				f.Nodes[i].Dirs[0].Dir = "/tmp/kafka-logs"
 			}
 		}, "temporary-data critical, open-listeners critical, damaged-data?, temporary-data?", "nodes 1, 2, 3"},
-		{"a broker of Moldau 0.1", func(f *Facts) {
-			asKafka(&f.Nodes[0], "PLAINTEXT://localhost:9092")
-			f.Nodes[0].Configs["moldau.http.listener"] = ":9080"
-		}, "versions warning, damaged-data?, temporary-data?, open-listeners?, features?", "node 1 (Moldau 0.1.0)"},
 		{
 			"a hidden topic", func(f *Facts) { f.Topics = nil },
 			"health?, replication?, min-isr?, unclean-election?, racks?, disk-space?, " +

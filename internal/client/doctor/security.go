@@ -138,8 +138,6 @@ func checkListeners(e *examination) {
 		n := &e.nodes[i]
 		if n.listeners == nil {
 			e.omitUnreported(n)
-		} else if n.Report == nil && n.software == oldMoldau {
-			e.omitNode(n.NodeID, "the HTTP listeners are unknown, because "+needsMoldau)
 		}
 		for _, l := range n.listeners {
 			if x, ok := exposureOf(l, n.access); ok {

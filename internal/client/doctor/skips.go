@@ -128,7 +128,7 @@ func (e *examination) shareSkips() (all []skipper) {
 		}
 		if b.Report == nil || len(b.Report.ShareSkips) == 0 { // A broker that counts skips also sends counts of 0.
 			if hasShareGroups {
-				e.omitNode(b.NodeID, "Apache Kafka and Moldau up to 0.2 do not count the skips of share groups")
+				e.omitNode(b.NodeID, "Apache Kafka and starting brokers do not count the skips of share groups")
 			}
 			continue
 		}

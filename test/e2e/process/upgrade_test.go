@@ -6,7 +6,6 @@ import (
 	"context"
 	"flag"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -26,15 +25,19 @@ func TestUpgradeAndRollback(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute)
 	defer cancel()
-	// Frequent snapshots make each version read the snapshots of the other one, and not only its log.
-	common := []string{"metadata.log.max.record.bytes.between.snapshots=1024"}
-	current := slices.Concat(common, []string{"moldau.shutdown.wait.ms=30000", "moldau.balancer.delay.ms=3600000"})
-	c := newCluster(t, *previous, common...)
+	settings := []string{
+		// Frequent snapshots make each version read the snapshots of the other one, and not only its log.
+		"metadata.log.max.record.bytes.between.snapshots=1024",
+		// Each version asks the controller of the other one whether it may stop.
+		"moldau.shutdown.wait.ms=30000",
+		"moldau.balancer.delay.ms=3600000",
+	}
+	c := newCluster(t, *previous, settings...)
 	c.Start()
 	finish := c.startLoad(ctx)
 
 	t.Log("upgrade")
-	c.Options = moldau.Options{Binary: binary, Overrides: current}
+	c.Options = moldau.Options{Binary: binary, Overrides: settings}
 	c.roll(ctx)
 
 	t.Log("decommission a broker, and let the balancer begin to fill another one")
@@ -49,7 +52,7 @@ func TestUpgradeAndRollback(t *testing.T) {
 	c.awaitCommand(ctx, "cluster balancer status -o json", `"topic": "`+rollingTopic+`"`)
 
 	t.Log("rollback")
-	c.Options = moldau.Options{Binary: *previous, Overrides: common}
+	c.Options = moldau.Options{Binary: *previous, Overrides: settings}
 	stop(t, added.Process)
 	added.Start()
 	c.roll(ctx)
@@ -59,7 +62,7 @@ func TestUpgradeAndRollback(t *testing.T) {
 	c.awaitCommand(ctx, "cluster nodes", `(?m)^ +5 .* up +\d+ +[1-9]`)
 
 	t.Log("second upgrade")
-	c.Options = moldau.Options{Binary: binary, Overrides: current}
+	c.Options = moldau.Options{Binary: binary, Overrides: settings}
 	c.roll(ctx)
 	c.awaitCommand(ctx, "cluster decommission -o json", `"nodeId": 4,\s+"phase": "complete"`)
 

@@ -178,7 +178,7 @@ func (b *Balancer) unsupportedBroker() string {
 		switch state := b.brokerState(v.id); {
 		case !state.offlineSince.IsZero() || state.supportsReports:
 		case state.heardFrom:
-			return fmt.Sprintf("broker %d runs Apache Kafka or Moldau 0.1", v.id)
+			return fmt.Sprintf("broker %d runs Apache Kafka", v.id)
 		default:
 			return fmt.Sprintf("broker %d has not contacted the new active controller yet", v.id)
 		}

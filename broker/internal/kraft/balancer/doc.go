@@ -15,9 +15,9 @@
 //	size            even out the bytes (continuous mode)
 //	traffic         even out the leaders (continuous mode)
 //
-// Decommission moves never wait. All other moves wait while the balancer is paused, or while a broker runs Apache Kafka
-// or Moldau 0.1. The goals from rack onward also wait while a broker is offline or out of sync, and while a manual
-// reassignment is in progress.
+// Decommission moves never wait. All other moves wait while the balancer is paused, or while a broker runs Apache
+// Kafka. The goals from rack onward also wait while a broker is offline or out of sync, and while a manual reassignment
+// is in progress.
 //
 // A goal never undoes the work of an earlier one, and each step brings its own goal closer. The balancer therefore
 // comes to rest unless the load changes.

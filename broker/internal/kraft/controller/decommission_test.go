@@ -226,7 +226,7 @@ func TestOnlyANodeWithNewDisksMayTakeADecommissionedID(t *testing.T) {
 	}
 }
 
-func TestDecommissionEndsIfAnOlderControllerHasRegisteredTheNodeAgain(t *testing.T) {
+func TestDecommissionEndsIfAKafkaControllerHasRegisteredTheNodeAgain(t *testing.T) {
 	b := newHarness(t)
 	b.start(2)
 	record := b.image.Broker(2).Record(b.image.MetadataVersion())

@@ -12,7 +12,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension"
 )
 
-func TestDelayTopicsAndOlderBrokersExcludeEachOther(t *testing.T) {
+func TestDelayTopicsAndKafkaBrokersExcludeEachOther(t *testing.T) {
 	upgraded := func(req *kmsg.BrokerRegistrationRequest) {
 		req.Features = append(req.Features,
 			kmsg.BrokerRegistrationRequestFeature{Name: extension.DelayFeature, MaxSupportedVersion: 1})
@@ -24,14 +24,14 @@ func TestDelayTopicsAndOlderBrokersExcludeEachOther(t *testing.T) {
 	}
 	b.start(1)
 	if got := create(); !strings.Contains(got, "Broker 1 does not support delay topics") {
-		t.Errorf("creation with an older broker: %s", got)
+		t.Errorf("creation with a broker of Apache Kafka: %s", got)
 	}
 	must.OK(t, b.register(1, 1, upgraded).Err)
 	if got := create(); !b.image.IsDelayTopic("later") {
 		t.Fatalf("creation after the upgrade: %s", got)
 	}
 	if err := b.register(2, 1, nil).Err; !errors.Is(err, kerr.UnsupportedVersion) {
-		t.Errorf("registration of an older broker: got %v, want UNSUPPORTED_VERSION", err)
+		t.Errorf("registration of a broker of Apache Kafka: got %v, want UNSUPPORTED_VERSION", err)
 	}
 	must.OK(t, b.register(2, 1, upgraded).Err)
 }

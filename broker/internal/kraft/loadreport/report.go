@@ -4,7 +4,7 @@
 // The controller requests a report in a tagged field of a BrokerHeartbeat response, and the broker sends it in the same
 // field of a later heartbeat. A broker therefore measures nothing unless the controller needs it, and a new active
 // controller needs no special handling. All other heartbeats carry the field without a value, which shows that the
-// broker supports the balancer. Apache Kafka and Moldau 0.1 neither send nor request reports.
+// broker supports the balancer. Apache Kafka neither sends nor requests reports.
 package loadreport
 
 import (

@@ -9,7 +9,7 @@
 // The broker numbers its reports from 1, and each heartbeat carries those after the last acknowledged number. The
 // controller acknowledges a Batch only if it also holds the earlier reports. After a response without an
 // acknowledgment, the broker starts again with all reports. That covers a new active controller, a heartbeat that
-// arrives out of order, and a controller of a release that never acknowledges.
+// arrives out of order, and a controller of Apache Kafka, which never acknowledges.
 package logreport
 
 import (
@@ -170,9 +170,6 @@ func (b *Batch) code(c *flex.Codec) {
 		})
 		c.Tags()
 	})
-	// Earlier releases neither write nor read After and Last.
-	if !c.Decoding() || len(c.Buffer()) > 0 {
-		c.Int64(&b.After)
-		c.Int64(&b.Last)
-	}
+	c.Int64(&b.After)
+	c.Int64(&b.Last)
 }

@@ -44,8 +44,8 @@ func TestHeartbeatIndicatesSupportForLogReports(t *testing.T) {
 		t.Errorf("with no reports: %t, %v", supported, err)
 	}
 	req.UnknownTags.Set(extension.LogReportTag, []byte{1})
-	if _, supported, err := Extract(req); !supported || err != nil {
-		t.Errorf("without the numbers, as from an earlier release: %t, %v", supported, err)
+	if _, supported, err := Extract(req); !supported || err == nil {
+		t.Errorf("without the numbers: got %t, %v, want true and an error", supported, err)
 	}
 }
 

@@ -2,7 +2,7 @@
 // response to form a cluster (see package membership), and to convert a static quorum to a dynamic one.
 //
 // The request and the response are a tagged field of DescribeCluster on the controller listener, so the listener's TLS,
-// SASL and ACL settings apply. Apache Kafka and Moldau 0.1 ignore the field.
+// SASL and ACL settings apply. Apache Kafka ignores the field.
 package probe
 
 import (
@@ -39,7 +39,7 @@ type State struct {
 	KRaftVersion int16          `json:"kraftVersion"`
 	HasLeader    bool           `json:"hasLeader"`
 
-	// Legacy is true if the controller has ignored the tagged field. Only ClusterID is then set.
+	// Legacy is true if the controller has ignored the tagged field, as Apache Kafka does. Only ClusterID is then set.
 	Legacy bool `json:"-"`
 }
 

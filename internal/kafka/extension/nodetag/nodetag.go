@@ -4,7 +4,7 @@
 // The client sends a Query as JSON in a tagged field of DescribeCluster, and the broker returns a Report in the same
 // field. This requires the DESCRIBE_CONFIGS permission on the cluster. Clients usually cannot reach a node that is only
 // a controller, so the broker forwards a query for such a node to its controller listener, which requires the
-// CLUSTER_ACTION permission. Apache Kafka and Moldau 0.1 ignore the field.
+// CLUSTER_ACTION permission. Apache Kafka ignores the field.
 package nodetag
 
 import (
