@@ -48,13 +48,13 @@ var disklessKeys = []Key{
 	},
 	{
 		Name: "moldau.diskless.segment.ms", Type: Long, Default: int64(3_600_000), Validator: atLeast(1),
-		Importance: Low, Dynamic: ClusterWide, MoldauOnly: true,
+		Importance: Low, Dynamic: ClusterWide, MoldauOnly: true, Internal: true,
 		Doc: "The age in milliseconds at which a partition's diskless records become a tiered segment, unless " +
 			"segment.ms or their size causes that earlier.",
 	},
 	{
 		Name: "moldau.diskless.cleanup.interval.ms", Type: Int, Default: int32(300_000), Validator: atLeast(10),
-		Importance: Low, MoldauOnly: true,
+		Importance: Low, MoldauOnly: true, Internal: true,
 		Doc: "The time in milliseconds between two searches for unused objects of diskless topics.",
 	},
 	{
