@@ -189,7 +189,7 @@ func (c *Cluster) Export(ctx context.Context, sections []Kind) (*Manifest, []str
 		{Quotas, c.readQuotas, e.quotas},
 		{Schemas, func(ctx context.Context, s *state) error { return c.readSchemas(ctx, s, nil) }, e.schemas},
 		{Connectors, func(ctx context.Context, s *state) error { return c.readConnectors(ctx, s, nil) }, e.connectors},
-		{SQL, c.readSQL, e.sql},
+		{SQL, c.readSQLDefinitions, e.sql},
 	} {
 		// A request to an unused SQL service would start its process.
 		if !selected(section.kind) || section.kind == SQL && len(sections) == 0 && !have.hasSQL() {

@@ -64,7 +64,7 @@ func (s *state) withPresentLayout(d *definition) *definition {
 	if updated.canonical == d.canonical {
 		return d
 	}
-	updated.text = strings.ReplaceAll(updated.canonical, "${", "$${")
+	updated.text = syntax.EscapeVariables(updated.canonical)
 	return updated
 }
 
@@ -107,7 +107,8 @@ func (c *Cluster) runSQL(
 	return rows, warnings, err
 }
 
-func (c *Cluster) readSQL(ctx context.Context, s *state) error {
+// readSQLDefinitions reads the definitions, which is all that an export needs.
+func (c *Cluster) readSQLDefinitions(ctx context.Context, s *state) error {
 	if s.topics == nil {
 		if err := c.readTopics(ctx, s, []Topic{}); err != nil {
 			return err
@@ -129,7 +130,16 @@ func (c *Cluster) readSQL(ctx context.Context, s *state) error {
 		s.sql.definitions, s.sql.existing[e.sqlName] = append(s.sql.definitions, e.definition), e
 	}
 	s.sql.definitions = inDependencyOrder(s.sql.definitions)
-	if rows, _, err = c.runSQL(ctx, "SHOW PROPERTIES", nil); err != nil {
+	return nil
+}
+
+// readSQL reads the definitions and the names of the properties, which a plan needs.
+func (c *Cluster) readSQL(ctx context.Context, s *state) error {
+	if err := c.readSQLDefinitions(ctx, s); err != nil {
+		return err
+	}
+	rows, _, err := c.runSQL(ctx, "SHOW PROPERTIES", nil)
+	if err != nil {
 		return fmt.Errorf("list the SQL properties: %w", err)
 	}
 	for _, row := range rows {

@@ -171,7 +171,7 @@ func newDefinition(text string, tree syntax.Statement) (*definition, error) {
 		switch {
 		case *ifNotExists:
 			*orReplace, *ifNotExists = true, false
-			d.replacement = strings.ReplaceAll(syntax.Format(tree), "${", "$${")
+			d.replacement = syntax.EscapeVariables(syntax.Format(tree))
 		case *orReplace:
 			d.replacement = text
 		default:

@@ -66,7 +66,7 @@ func addDefinition(
 	sorts.Sort(topics)
 	// The stored text has had its variables substituted. The escapes keep that from happening a second time.
 	addRow(r, kind, name, status, strings.Join(slices.Compact(topics), ","), string(properties),
-		strings.ReplaceAll(text, "${", "$${"))
+		syntax.EscapeVariables(text))
 }
 
 func latestVersion(q *definitions.Query) *definitions.Version {

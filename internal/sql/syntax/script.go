@@ -91,6 +91,10 @@ func Substitute(text string, variables map[string]string) (string, error) {
 	return piece.Text, err
 }
 
+// EscapeVariables returns a statement that Substitute turns back into text, whichever variables are defined. Use it for
+// a statement whose variables have already been substituted.
+func EscapeVariables(text string) string { return strings.ReplaceAll(text, "${", "$${") }
+
 // Substitute is like the function Substitute. The position of an error is relative to the script.
 func (p Piece) Substitute(variables map[string]string) (Piece, error) {
 	if !strings.Contains(p.Text, "${") {
