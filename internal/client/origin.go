@@ -15,6 +15,10 @@ import (
 // OriginHeader is the header that holds the ID of the cluster to which a service has written a record of its state.
 const OriginHeader = "moldau.cluster.id"
 
+// MirroredConnectorTrace is the trace in the status of a connector that is stopped because a mirror copies the worker's
+// topics. The worker reports it, and the doctor recognizes it.
+const MirroredConnectorTrace = "a mirror copies it from another cluster, so it is read-only"
+
 // Origin tells the records that a service has written to its own cluster from those that a restore or a mirror has
 // brought from another one. A copied record must not start any work, because that work may still run in the other
 // cluster. An Origin belongs to a topic with one partition.

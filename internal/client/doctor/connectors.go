@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/internal/base/sorts"
+	"moldau.dev/moldau/internal/client"
 )
 
 // Connector holds the parts of a worker's JSON for a connector that the check needs.
@@ -44,7 +45,7 @@ type instanceStatus struct {
 // awaitsResume reports whether a connector is stopped because it comes from another cluster, and can be resumed. While
 // a mirror still copies the connector, the worker's trace says that it is read-only.
 func (s instanceStatus) awaitsResume() bool {
-	return s.State == "STOPPED" && s.Trace != "" && !strings.HasSuffix(s.Trace, "read-only")
+	return s.State == "STOPPED" && s.Trace != "" && s.Trace != client.MirroredConnectorTrace
 }
 
 // Connectors returns the connectors of a Connect worker by name.

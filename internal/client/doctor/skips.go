@@ -13,7 +13,6 @@ import (
 	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/client/skips"
-	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/nodetag"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 )
@@ -98,7 +97,7 @@ func (e *examination) groupSkips() (queries, applications []skipper) {
 		byGroup[q.Group] = q
 	}
 	for _, g := range e.Groups.Value {
-		if strings.HasPrefix(g.Name, kafka.SQLPrefix) {
+		if admin.IsInternalGroup(g.Name) {
 			q := byGroup[g.Name]
 			s := skipper{name: cmp.Or(q.ID, g.Name), counts: map[string]int64{}}
 			s.addAll(g.Skips)

@@ -8,6 +8,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/sorts"
+	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/client/skips"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/catalog"
@@ -34,9 +35,9 @@ func diagnose(e *api.Explanation, now time.Time) (findings []api.Finding) {
 	switch state := e.Connector.State; {
 	case state == api.Failed:
 		return []api.Finding{{IsProblem: true, Message: "The connector cannot run: " + sentence(e.Connector.Trace)}}
-	case e.Connector.Trace == mirroredTrace:
+	case e.Connector.Trace == client.MirroredConnectorTrace:
 		return []api.Finding{{
-			Message: "The connector is stopped: " + sentence(mirroredTrace),
+			Message: "The connector is stopped: " + sentence(client.MirroredConnectorTrace),
 			Hint:    "After a promotion or a failover, start it with: " + command("resume"),
 		}}
 	case state == api.Stopped && e.Connector.Trace != "":

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/client/mirrortest"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/moldautest"
@@ -24,7 +25,7 @@ func (n *node) wantReadOnly(name string) {
 	t.Helper()
 	must.Eventually(t, name+" is read-only", func() bool {
 		e, err := n.Explain(t.Context(), name)
-		return err == nil && e.Connector.Trace == mirroredTrace && !e.Findings[0].IsProblem
+		return err == nil && e.Connector.Trace == client.MirroredConnectorTrace && !e.Findings[0].IsProblem
 	})
 	n.awaitStates(name, "STOPPED")
 	wantError(t, n.Resume(t.Context(), name), http.StatusBadRequest, "read-only because the mirror east")

@@ -14,6 +14,7 @@ import (
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/version"
+	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/connect/task"
 )
@@ -277,17 +278,13 @@ func (h *herder) localStatus(t *localTask) api.InstanceStatus {
 	return status
 }
 
-// mirroredTrace is the reason for which the connectors of a standby cluster are stopped. The doctor recognizes it by
-// its last word.
-const mirroredTrace = "a mirror copies it from another cluster, so it is read-only"
-
 // connectorStatus derives the status of a connector from its configuration.
 //
 // Differs from Kafka: no Connector instance runs. The status shows the target state, and the leader as the worker.
 func (h *herder) connectorStatus(c *connector) api.InstanceStatus {
 	status := api.InstanceStatus{State: api.State(c.target), WorkerID: h.member.Leader, Version: version.Number}
 	if h.configs.isReadOnly() {
-		status.Trace = mirroredTrace
+		status.Trace = client.MirroredConnectorTrace
 	} else if c.plugin == nil {
 		status.State, status.Trace = api.Failed, c.classError.Error()
 	} else if c.copiedTarget == targetPaused || c.copiedTarget == targetStopped {
