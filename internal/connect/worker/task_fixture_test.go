@@ -36,6 +36,12 @@ func newFixture(t *testing.T, opts ...moldautest.Option) *fixture {
 	return &fixture{Broker: moldautest.Start(t, append(opts, moldautest.WithTopic("offsets", 2))...), t: t}
 }
 
+// newVirtualFixture is like newFixture for a test in virtual time, which may not call t.Parallel. The options must
+// create the topic "offsets".
+func newVirtualFixture(t *testing.T, opts ...moldautest.Option) *fixture {
+	return &fixture{Broker: moldautest.Start(t, append(opts, moldautest.WithVirtualNetwork())...), t: t}
+}
+
 func (f *fixture) NewClient(_ map[string]string, opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append(opts, kgo.SeedBrokers(f.Addrs()...), kgo.Dialer(f.DialContext))...)
 }

@@ -454,8 +454,7 @@ func TestSinkLeavesItsGroupDuringARebalance(t *testing.T) {
 	t.Parallel()
 	// Use virtual time, because a busy machine could exceed the short leaveTimeout in which the task leaves its group.
 	bubble.Test(t, func(t *testing.T) {
-		f := &fixture{t: t, Broker: moldautest.Start(t, moldautest.WithVirtualNetwork(),
-			moldautest.WithTopic("offsets", 2), moldautest.WithTopic("in", 1))}
+		f := newVirtualFixture(t, moldautest.WithTopic("offsets", 2), moldautest.WithTopic("in", 1))
 		f.joinAndDie("other")
 		admin := kadm.NewClient(f.Client())
 		members := func() int {

@@ -348,8 +348,7 @@ func TestQuotaOfCreatorAppliesToOffsets(t *testing.T) {
 
 func TestOffsetsOfOtherConnectorsDoNotCountAgainstTheQuota(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		f := &fixture{t: t, Broker: moldautest.Start(t, moldautest.WithVirtualNetwork(),
-			moldautest.WithTopic("offsets", 1))}
+		f := newVirtualFixture(t, moldautest.WithTopic("offsets", 1))
 		must.OK(t, quotatest.Set(t.Context(), kadm.NewClient(f.Client()), "user=ana", "consumer_byte_rate", 100))
 		other := &kgo.Record{Topic: "offsets", Key: []byte(`["other",{}]`), Value: make([]byte, 10_000)}
 		producer := f.Client(kgo.ProducerBatchCompression(kgo.NoCompression()))
@@ -383,8 +382,8 @@ func TestLongPrincipalCannotEscapeItsQuotas(t *testing.T) {
 func TestExactlyOnceSourceMakesProgressUnderProduceQuota(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const records, recordSize, rate = 400, 10_000, 20_000
-		f := &fixture{t: t, isExactlyOnce: true, Broker: moldautest.Start(t, moldautest.WithVirtualNetwork(),
-			moldautest.WithTopic("offsets", 2), moldautest.WithTopic("out", 1))}
+		f := newVirtualFixture(t, moldautest.WithTopic("offsets", 2), moldautest.WithTopic("out", 1))
+		f.isExactlyOnce = true
 		must.OK(t, quotatest.Set(t.Context(), kadm.NewClient(f.Client()), "user=ana", "producer_byte_rate", rate))
 		source := newListSource(slices.Repeat([]string{strings.Repeat("x", recordSize)}, records)...)
 		local, spec := f.prepare(source)
@@ -542,8 +541,7 @@ func (h rejectingHost) OnProduceRecordUnbuffered(_ *kgo.Record, err error) {
 func TestRecordThatTheClientRejectsStoresNoOffset(t *testing.T) {
 	t.Parallel()
 	bubble.Test(t, func(t *testing.T) {
-		f := &fixture{t: t, Broker: moldautest.Start(t, moldautest.WithVirtualNetwork(),
-			moldautest.WithTopic("offsets", 2), moldautest.WithTopic("out", 1))}
+		f := newVirtualFixture(t, moldautest.WithTopic("offsets", 2), moldautest.WithTopic("out", 1))
 		local, spec := f.prepare(newListSource(strings.Repeat("x", 200), "fail"))
 		local.Host = rejectingHost{f}
 		job := f.run(local, spec, nil)
