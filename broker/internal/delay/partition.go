@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"moldau.dev/moldau/broker/internal/base/wakeup"
 	"moldau.dev/moldau/broker/internal/delay/schedule"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/internal/base/atomicptr"
@@ -36,7 +37,7 @@ type partition struct {
 	target string
 	ctx    context.Context
 	stop   context.CancelFunc
-	wake   chan struct{}
+	wake   wakeup.Signal
 
 	// sent is the last outbox that the target has committed.
 	sent atomicptr.Of[schedule.Outbox]
@@ -46,7 +47,7 @@ type partition struct {
 }
 
 func newPartition(ctx context.Context, s *Service, r *replica.Replica) *partition {
-	p := &partition{target: r.Log().Config().Queue.DelayTarget, wake: make(chan struct{}, 1)}
+	p := &partition{target: r.Log().Config().Queue.DelayTarget, wake: wakeup.NewSignal()}
 	p.service, p.replica, p.name = s, r, r.TopicPartition()
 	atomicptr.Store(&p.position, &schedule.Position{})
 	p.ctx, p.stop = context.WithCancel(ctx)
@@ -54,7 +55,7 @@ func newPartition(ctx context.Context, s *Service, r *replica.Replica) *partitio
 }
 
 func (p *partition) run() {
-	defer p.replica.OnHighWatermark(func(kafka.Offset) { notify(p.wake) })()
+	defer p.replica.OnHighWatermark(func(kafka.Offset) { p.wake.Notify() })()
 	l := &leader{partition: p, epoch: kafka.NoLeaderEpoch, client: p.service.newClient(2 * deliveryTimeout)}
 	defer l.client.Close()
 	for p.ctx.Err() == nil {

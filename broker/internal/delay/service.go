@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/time/rate"
 
+	"moldau.dev/moldau/broker/internal/base/wakeup"
 	"moldau.dev/moldau/broker/internal/delay/steadyclock"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/network/peer"
@@ -46,7 +47,7 @@ type Service struct {
 	// Lost and Repeated count the records by which a target was found to be behind or ahead of its delay topic.
 	Lost, Repeated atomic.Int64
 
-	changed chan struct{}
+	changed wakeup.Signal
 	// indexing is a semaphore that bounds the memory and the CPUs that all indexes use for applying records.
 	indexing chan struct{}
 	// hasCompared is set once the clock has been compared with those of enough brokers.
@@ -65,16 +66,9 @@ type Service struct {
 // NewService returns a Service that knows no topics yet.
 func NewService(o Options) *Service {
 	return &Service{
-		opts: o, changed: make(chan struct{}, 1), indexing: make(chan struct{}, 2),
+		opts: o, changed: wakeup.NewSignal(), indexing: make(chan struct{}, 2),
 		topics: map[string]bool{}, partitions: map[*replica.Replica]*partition{},
 		rejectionLog: rate.Sometimes{Interval: 10 * time.Second},
-	}
-}
-
-func notify(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }
 
@@ -93,7 +87,7 @@ func (s *Service) Follow(delta *metadata.Delta, image *metadata.Image) {
 		}
 	}
 	if len(s.topics)+len(s.partitions) > 0 && len(delta.Topics())+len(delta.Configs()) > 0 {
-		notify(s.changed)
+		s.changed.Notify()
 	}
 }
 
@@ -135,7 +129,7 @@ func (s *Service) reconcile(ctx context.Context) (added []*partition) {
 			p.stop()
 			delete(s.partitions, r)
 		}
-		notify(p.wake)
+		p.wake.Notify()
 	}
 	for name := range s.topics {
 		for index := range s.numPartitions(name) {

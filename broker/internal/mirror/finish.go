@@ -31,7 +31,7 @@ const (
 // runFinisher ends the states Stopping and Truncating, and restores the offsets of the topics that are copied again,
 // while this broker is the coordinator.
 func (m *mirror) runFinisher(ctx context.Context) {
-	for ; ctx.Err() == nil; m.unfinished.wait(ctx, time.Hour) {
+	for ; ctx.Err() == nil; m.unfinished.Wait(ctx, time.Hour) {
 		deadline := time.Now().Add(stopTimeout)
 		for attempt := 0; ctx.Err() == nil && m.service.isCoordinator(); attempt++ {
 			isDone, err := m.finish(ctx, time.Now().After(deadline))
@@ -43,7 +43,7 @@ func (m *mirror) runFinisher(ctx context.Context) {
 			if isDone {
 				break
 			}
-			m.unfinished.wait(ctx, pollPolicy.Delay(attempt))
+			m.unfinished.Wait(ctx, pollPolicy.Delay(attempt))
 		}
 	}
 }

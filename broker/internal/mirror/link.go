@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker/internal/base/throttle"
+	"moldau.dev/moldau/broker/internal/base/wakeup"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/base/verdict"
@@ -33,7 +34,7 @@ type link struct {
 	source     *source
 	limiter    throttle.Throttle
 	// wake requests a check of the partitions.
-	wake       signal
+	wake       wakeup.Signal
 	numWorkers atomic.Int64
 	syncer     *syncer
 
@@ -53,7 +54,7 @@ func (l *link) run(ctx context.Context) {
 		l.storeDurable(ctx, led)
 		l.assign(ctx, led)
 		_ = pause.For(ctx, minLinkInterval)
-		l.wake.wait(ctx, linkInterval)
+		l.wake.Wait(ctx, linkInterval)
 	}
 }
 
@@ -129,7 +130,7 @@ func (l *link) assign(ctx context.Context, led []ledPartition) {
 			l.source.fetches.Disconnect(func(node kafka.NodeID) bool { return node == id })
 		} else if !slices.Equal(tasks[w], l.tasks[w]) {
 			w.assigned.Store(new(tasks[w]))
-			w.wake.notify()
+			w.wake.Notify()
 		}
 	}
 	l.tasks = tasks
@@ -194,7 +195,7 @@ func (l *link) route(ctx context.Context, p ledPartition, located *probe) {
 		if t := p.currentTask(); t == nil || t.route == located.route || t.worker.link != l {
 			p.setTask(nil, errors.New(located.isLeader.Reason))
 		}
-		l.wake.notify()
+		l.wake.Notify()
 		return
 	}
 	r := located.route

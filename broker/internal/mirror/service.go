@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"moldau.dev/moldau/broker/internal/base/throttle"
+	"moldau.dev/moldau/broker/internal/base/wakeup"
 	"moldau.dev/moldau/broker/internal/coordinator/group"
 	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/broker/internal/kraft/loader"
@@ -75,7 +76,7 @@ type Service struct {
 	opts Options
 	// applied is the last metadata that the replicas have applied completely.
 	applied atomic.Pointer[metadata.Image]
-	changed signal
+	changed wakeup.Signal
 	// clients holds idle clients for the other brokers. Each call has its own, so that none waits behind a slow one.
 	clients chan *peer.Client
 	// mirrors has the running mirrors by name.
@@ -93,7 +94,7 @@ func New(opts Options) *Service {
 	}
 	opts.Brokers.ClientID = fmt.Sprintf("broker-%d-mirrors", opts.NodeID)
 	s := &Service{
-		opts: opts, changed: newSignal(), clients: make(chan *peer.Client, maxIdleClients),
+		opts: opts, changed: wakeup.NewSignal(), clients: make(chan *peer.Client, maxIdleClients),
 		keyChecks: semaphore.NewWeighted(concurrentKeyChecks),
 	}
 	s.applied.Store(metadata.EmptyImage())
@@ -106,14 +107,14 @@ func (s *Service) image() *metadata.Image { return s.applied.Load() }
 func (s *Service) Follow(delta *metadata.Delta, image *metadata.Image) {
 	s.applied.Store(image)
 	if len(delta.Topics())+len(delta.Configs())+len(delta.Brokers()) > 0 {
-		s.changed.notify()
+		s.changed.Notify()
 	}
 }
 
 // Run runs the mirrors that the metadata defines until ctx is done, and then returns nil.
 func (s *Service) Run(ctx context.Context) error {
 	running := map[string]*mirror{}
-	for ; ctx.Err() == nil; s.changed.wait(ctx, time.Hour) {
+	for ; ctx.Err() == nil; s.changed.Wait(ctx, time.Hour) {
 		image := s.image()
 		for _, name := range image.MirrorNames() {
 			if running[name] == nil {
@@ -160,7 +161,7 @@ type mirror struct {
 	link           atomic.Pointer[link] // It holds nil while the source's properties are unusable.
 	bytes, skipped atomic.Int64
 	// unfinished wakes runFinisher.
-	unfinished signal
+	unfinished wakeup.Signal
 	// obstacle holds the error of the last attempt of runFinisher, or nil.
 	obstacle atomic.Pointer[string]
 
@@ -172,7 +173,7 @@ type mirror struct {
 func (s *Service) newMirror(name string) *mirror {
 	m := &mirror{
 		service: s, name: name, logger: s.opts.Logger.With("mirror", name), started: time.Now(),
-		unfinished: newSignal(), stop: func() {},
+		unfinished: wakeup.NewSignal(), stop: func() {},
 	}
 	m.partitions.Store(&partitions{})
 	m.syncStatus.Store(&mirrortag.SyncStatus{})
@@ -183,9 +184,9 @@ func (s *Service) newMirror(name string) *mirror {
 func (m *mirror) follow(ctx context.Context, definition *metadata.Mirror) {
 	definition.IsStopped = false // The syncer reads this field from the metadata, so a failover needs no restart.
 	if reflect.DeepEqual(definition, m.running) {
-		m.unfinished.notify()
+		m.unfinished.Notify()
 		if l := m.link.Load(); l != nil {
-			l.wake.notify()
+			l.wake.Notify()
 		}
 		return
 	}
@@ -214,7 +215,7 @@ func (m *mirror) runLink(ctx context.Context, definition *metadata.Mirror) {
 			continue
 		}
 		l := &link{
-			mirror: m, definition: definition, source: source, limiter: throttle.New(), wake: newSignal(),
+			mirror: m, definition: definition, source: source, limiter: throttle.New(), wake: wakeup.NewSignal(),
 			workers: map[kafka.NodeID]*worker{},
 		}
 		l.syncer = newSyncer(l)
@@ -378,24 +379,4 @@ func callBrokers[Args, Result any](
 		c.Close()
 	}
 	return replies
-}
-
-// signal wakes one goroutine. Notifications that arrive while it works are merged.
-type signal chan struct{}
-
-func newSignal() signal { return make(signal, 1) }
-
-func (s signal) notify() {
-	select {
-	case s <- struct{}{}:
-	default:
-	}
-}
-
-func (s signal) wait(ctx context.Context, timeout time.Duration) {
-	select {
-	case <-s:
-	case <-ctx.Done():
-	case <-time.After(timeout):
-	}
 }

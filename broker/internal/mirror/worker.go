@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/base/wakeup"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/replica/fetcher"
@@ -43,7 +44,7 @@ type worker struct {
 	stop   context.CancelFunc
 	// assigned holds the next list of tasks, or nil if it has not changed.
 	assigned atomic.Pointer[[]*task]
-	wake     signal
+	wake     wakeup.Signal
 	// waitingSinceMs is the Unix time at which the pending request was sent, or 0.
 	waitingSinceMs atomic.Int64
 	// currentAtMs is a Unix time at or before which the source made the last response that has been applied.
@@ -75,7 +76,7 @@ type slot struct {
 
 func newWorker(l *link, id kafka.NodeID) *worker {
 	return &worker{
-		link: l, leader: leader{client: l.source.fetches, id: id}, wake: newSignal(), core: fetcher.New(time.Second),
+		link: l, leader: leader{client: l.source.fetches, id: id}, wake: wakeup.NewSignal(), core: fetcher.New(time.Second),
 		maxBytes: minFetchBytes, failed: map[*slot]struct{}{}, paused: map[*slot]struct{}{},
 	}
 }
@@ -94,7 +95,7 @@ func (w *worker) run(ctx context.Context) {
 		if next, ok := w.core.Next(time.Now()); ok {
 			w.throttle(ctx, w.fetch(&next, min(wait, fetchWait)))
 		} else {
-			w.wake.wait(ctx, wait)
+			w.wake.Wait(ctx, wait)
 		}
 	}
 }
@@ -203,7 +204,7 @@ func (w *worker) retryLater(s *slot, now time.Time) {
 	delay := retryPolicy.Delay(s.failures)
 	w.failed[s], s.retryAt = struct{}{}, now.Add(delay).Round(delay)
 	s.failures++
-	w.link.wake.notify()
+	w.link.wake.Notify()
 }
 
 // resumePaused fetches the partitions again whose followers have caught up. It returns the time until the next check.

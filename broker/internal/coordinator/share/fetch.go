@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"moldau.dev/moldau/broker/internal/base/wakeup"
 	"moldau.dev/moldau/broker/internal/coordinator/share/sharepartition"
 	"moldau.dev/moldau/broker/internal/coordinator/share/sharestate"
 	"moldau.dev/moldau/broker/internal/replica"
@@ -46,7 +47,7 @@ type fetchPartition struct {
 func (s *Service) fetch(ctx context.Context, sn *session, req *Request, deadline time.Time, resp *Response) {
 	f := fetchState{Fetch: *req.Fetch, session: sn, partitions: s.fetchPartitions(sn, req)}
 	f.MinBytes = min(f.MinBytes, f.MaxBytes)
-	f.waiter = waiter{newSignal(), f.MinBytes > 1 || f.MaxRecords < 0}
+	f.waiter = waiter{wakeup.NewSignal(), f.MinBytes > 1 || f.MaxRecords < 0}
 	if ctx.Err() == nil && !f.tryAcquire() &&
 		slices.ContainsFunc(f.partitions, func(src fetchPartition) bool { return src.err == nil }) {
 		resp.Waited += f.await(ctx, deadline)
@@ -120,7 +121,7 @@ func (f *fetchState) await(ctx context.Context, deadline time.Time) (waited time
 	for last := false; ctx.Err() == nil && !f.tryAcquire() && !last; {
 		startTime := time.Now()
 		select {
-		case <-f.waiter.signal:
+		case <-f.waiter.Signal:
 		case <-timer.C:
 			last, f.MinBytes = true, 0
 		case <-f.session.ended:
@@ -197,7 +198,7 @@ func (f *fetchState) readLocked(u partitionRef) (replica.FetchResult, error) {
 	switch {
 	case errors.Is(err, kerr.OffsetOutOfRange):
 		// Retention has just deleted the records at the fetch offset, so retry the fetch from the new log start offset.
-		f.waiter.notify()
+		f.waiter.Notify()
 		return replica.FetchResult{}, nil
 	case f.gotRecords && got.Records.Size > f.MaxBytes:
 		got.Records.Size = 0
@@ -228,7 +229,7 @@ func (f *fetchState) acquireLocked(src *fetchPartition, got *replica.FetchResult
 		} else if p.core.Version() != before {
 			// Retry the fetch immediately. It only skipped undeliverable or expired records, and deliverable ones may
 			// follow them.
-			f.waiter.notify()
+			f.waiter.Notify()
 		}
 		return
 	}
@@ -242,7 +243,7 @@ func (f *fetchState) acquireLocked(src *fetchPartition, got *replica.FetchResult
 		f.MaxRecords -= int(b.Len())
 	}
 	if p.nextExpiry.IsZero() || now.Add(p.core.Config.LockDuration).Before(p.nextExpiry) {
-		p.work.notify()
+		p.work.Notify()
 	}
 }
 

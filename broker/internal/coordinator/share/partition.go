@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/time/rate"
 
+	"moldau.dev/moldau/broker/internal/base/wakeup"
 	"moldau.dev/moldau/broker/internal/coordinator/share/sharepartition"
 	"moldau.dev/moldau/broker/internal/coordinator/share/sharestate"
 	"moldau.dev/moldau/broker/internal/metadata"
@@ -27,7 +28,7 @@ type partition struct {
 	// ctx is canceled when the partition stops. Its cause is the error that clients receive.
 	ctx    context.Context
 	cancel context.CancelCauseFunc
-	work   signal
+	work   wakeup.Signal
 	// waiting holds the fetches that found no records.
 	waiting waitQueue
 
@@ -89,7 +90,7 @@ func (s *Service) referencePartitionLocked(key sharestate.Key, tp kafka.TopicPar
 			key:         key,
 			replica:     r,
 			leaderEpoch: epoch,
-			work:        newSignal(),
+			work:        wakeup.NewSignal(),
 			progress:    make(chan struct{}),
 			skipLog:     rate.Sometimes{Interval: time.Minute},
 		}
@@ -99,7 +100,7 @@ func (s *Service) referencePartitionLocked(key sharestate.Key, tp kafka.TopicPar
 	}
 	p.users++
 	p.tickets++
-	p.work.notify()
+	p.work.Notify()
 	return partitionRef{p, p.tickets}, nil
 }
 
@@ -109,7 +110,7 @@ func (u *partitionRef) dropLocked() {
 	}
 	u.p.users--
 	if u.p.users == 0 {
-		u.p.work.notify()
+		u.p.work.Notify()
 	}
 	u.p = nil
 }
@@ -122,7 +123,7 @@ func (p *partition) lock() {
 		hadBackoff := p.core.Config.HasBackoff()
 		p.core.Config, p.isolation = p.configuration()
 		if hadBackoff && !p.core.Config.HasBackoff() {
-			p.work.notify()
+			p.work.Notify()
 		}
 		p.core.Trim(p.replica.Log().LogStartOffset())
 	}
@@ -131,7 +132,7 @@ func (p *partition) lock() {
 // unlock unlocks the partition and wakes its goroutine if there are unsaved changes.
 func (p *partition) unlock() {
 	if p.core != nil && !p.core.IsSaved(p.core.Version()) {
-		p.work.notify()
+		p.work.Notify()
 	}
 	p.mu.Unlock()
 }
@@ -285,7 +286,7 @@ func (p *partition) scheduleWork(timer *time.Timer) (idle, hasDeadline bool) {
 			if p.ctx.Err() == nil {
 				core.Archive(dead)
 			}
-			p.work.notify()
+			p.work.Notify()
 		})
 	}
 	return summary.Acquired == 0 && summary.Archiving == 0 && core.IsSaved(core.Version()), hasDeadline

@@ -3,19 +3,9 @@ package share
 import (
 	"slices"
 	"sync"
+
+	"moldau.dev/moldau/broker/internal/base/wakeup"
 )
-
-// signal wakes one goroutine. If the goroutine is not waiting, its next wait returns immediately.
-type signal chan struct{}
-
-func newSignal() signal { return make(signal, 1) }
-
-func (s signal) notify() {
-	select {
-	case s <- struct{}{}:
-	default:
-	}
-}
 
 // waitQueue holds the fetches that wait for a share partition, oldest first. Each record goes to only one member, so
 // only one fetch is woken. When that fetch leaves, it wakes the next one if records remain.
@@ -25,7 +15,7 @@ type waitQueue struct {
 }
 
 type waiter struct {
-	signal
+	wakeup.Signal
 	// mayKeepWaiting is set if the fetch may continue to wait although records are available. When such a fetch is
 	// woken, the next fetch in the queue must be woken too.
 	mayKeepWaiting bool
@@ -48,7 +38,7 @@ func (q *waitQueue) wakeNext() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, w := range q.waiters {
-		w.notify()
+		w.Notify()
 		if !w.mayKeepWaiting {
 			return
 		}
@@ -59,6 +49,6 @@ func (q *waitQueue) wakeAll() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, w := range q.waiters {
-		w.notify()
+		w.Notify()
 	}
 }

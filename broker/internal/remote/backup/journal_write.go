@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"moldau.dev/moldau/broker/internal/base/wakeup"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/remote/backup/journal"
 	"moldau.dev/moldau/broker/internal/replica"
@@ -39,7 +40,7 @@ var errUnreadableLog = errors.New("a partition cannot be read for the journal: t
 // journalWriter is the state with which a broker writes the journal.
 type journalWriter struct {
 	// wake starts a round before its time. It has capacity 1.
-	wake chan struct{}
+	wake wakeup.Signal
 	// point describes the newest restore point. It is never nil.
 	point atomic.Pointer[pointBases]
 	// behindSinceMs is the Unix time at which a round found the first batches that are not written yet, or 0.
@@ -58,7 +59,7 @@ type journalWriter struct {
 }
 
 func newJournalWriter() *journalWriter {
-	w := &journalWriter{wake: make(chan struct{}, 1), turn: semaphore.NewWeighted(1), process: kafka.NewUUID()}
+	w := &journalWriter{wake: wakeup.NewSignal(), turn: semaphore.NewWeighted(1), process: kafka.NewUUID()}
 	w.point.Store(&pointBases{})
 	return w
 }
@@ -203,7 +204,7 @@ func (s *Service) newCursor(r *replica.Replica, isFirstRound bool) *cursor {
 	c := &cursor{replica: r, leaderEpoch: kafka.NoLeaderEpoch}
 	if r.TopicPartition() == schemasPartition {
 		// Write a schema at once, so that it is in the journal before the records of other brokers that use it.
-		c.unsubscribe = r.OnHighWatermark(func(kafka.Offset) { notify(s.writer.wake) })
+		c.unsubscribe = r.OnHighWatermark(func(kafka.Offset) { s.writer.wake.Notify() })
 	} else if !isFirstRound {
 		c.gapEnd = s.tierEnd(r) // The topic may not have been diskless until now.
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"golang.org/x/sync/semaphore"
 
+	"moldau.dev/moldau/broker/internal/base/wakeup"
 	"moldau.dev/moldau/broker/internal/coordinator/group"
 	"moldau.dev/moldau/broker/internal/coordinator/txn"
 	"moldau.dev/moldau/broker/internal/kraft/channel"
@@ -78,7 +79,7 @@ type Service struct {
 	opts    Options
 	brokers *peer.Client
 	// wake tells Run that a backup was requested or that the settings have changed. It has capacity 1.
-	wake chan struct{}
+	wake wakeup.Signal
 
 	participant participant
 	restoring   restoreState
@@ -101,7 +102,7 @@ func New(opts Options) *Service {
 	opts.Brokers.ClientID = fmt.Sprintf("broker-%d-backup", opts.NodeID)
 	opts.Brokers.RequestTimeout = loadTimeout // The contexts of the other calls end earlier.
 	return &Service{
-		opts: opts, brokers: peer.New(opts.Brokers), wake: make(chan struct{}, 1),
+		opts: opts, brokers: peer.New(opts.Brokers), wake: wakeup.NewSignal(),
 		participant: participant{turn: semaphore.NewWeighted(1)},
 		restoring: restoreState{
 			loading: semaphore.NewWeighted(1), reading: semaphore.NewWeighted(1), replays: newReplayQueue(),
@@ -139,16 +140,8 @@ func (s *Service) Run(ctx context.Context) error {
 
 // Reconfigure applies a change of the dynamic settings. It does not block.
 func (s *Service) Reconfigure() {
-	notify(s.wake)
-	notify(s.writer.wake)
-}
-
-// notify wakes the receiver of a channel with capacity 1, without blocking.
-func notify(wake chan<- struct{}) {
-	select {
-	case wake <- struct{}{}:
-	default:
-	}
+	s.wake.Notify()
+	s.writer.wake.Notify()
 }
 
 // maintain lists the restore points. If this broker is responsible, it also deletes the expired ones and starts a
@@ -226,7 +219,7 @@ func (s *Service) request() (id string, _ error) {
 		return "", kafka.Errorf(kerr.OperationNotAttempted, "The backup %s is running.", s.running.ID)
 	}
 	s.running = &storetag.BackupProgress{ID: restorepoint.NewID(time.Now())}
-	notify(s.wake)
+	s.wake.Notify()
 	return s.running.ID, nil
 }
 
