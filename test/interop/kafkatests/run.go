@@ -51,7 +51,7 @@ func (r *run) execute(ctx context.Context, methods []method) error {
 		return err
 	}
 	// Some tests cannot pass on a busy machine. The quota tests, for example, must send enough to be throttled.
-	todo = slices.DeleteFunc(todo, r.isAsExpected)
+	todo = r.worthRepeating(todo)
 	if r.parallel > 1 && len(todo) > 0 {
 		fmt.Println("The methods with an unexpected result run again, one at a time.")
 		if err := r.runOnWorkers(ctx, todo, 1); err != nil {
@@ -95,6 +95,14 @@ func tempStorage() string {
 func (r *run) isAsExpected(m method) bool {
 	result, ok := r.journal.results[m]
 	return ok && len(r.expected.surprises(result)) == 0
+}
+
+// worthRepeating returns the methods whose unexpected result another run can replace. The journal never replaces a
+// panic.
+func (r *run) worthRepeating(methods []method) []method {
+	return slices.DeleteFunc(slices.Clone(methods), func(m method) bool {
+		return r.isAsExpected(m) || slices.ContainsFunc(r.journal.results[m].Cases, testCase.hasPanicked)
+	})
 }
 
 // batches divides methods, which are ordered by class, into requests.

@@ -146,6 +146,21 @@ func TestResumeDoesNotReplaceAPanic(t *testing.T) {
 	}
 }
 
+func TestLastPassRepeatsFailuresButNoPanics(t *testing.T) {
+	r := &run{journal: &journal{results: map[method]result{}}}
+	failure := sampleResult("FooTest#testFails", "", failed)
+	var methods []method
+	for _, result := range []result{
+		sampleResult("FooTest#testPasses", "", passed), failure, sampleResult("FooTest#testPanics", "", panicked),
+	} {
+		r.journal.keep(result)
+		methods = append(methods, result.method)
+	}
+	if got := r.worthRepeating(methods); len(got) != 1 || got[0] != failure.method {
+		t.Errorf("the last pass runs %v, want only %v", got, failure.method)
+	}
+}
+
 func TestPublishKeepsEarlierResultsAndRefusesUnexplainedFailures(t *testing.T) {
 	path := filepath.Join(t.TempDir(), tableFile)
 	first, second := sampleResult("FooTest#testFirst", "", passed), sampleResult("FooTest#testSecond", "", passed)
