@@ -76,7 +76,8 @@ type slot struct {
 
 func newWorker(l *link, id kafka.NodeID) *worker {
 	return &worker{
-		link: l, leader: leader{client: l.source.fetches, id: id}, wake: wakeup.NewSignal(), core: fetcher.New(time.Second),
+		link: l, leader: leader{client: l.source.fetches, id: id}, wake: wakeup.NewSignal(),
+		core:     fetcher.New(time.Second),
 		maxBytes: minFetchBytes, failed: map[*slot]struct{}{}, paused: map[*slot]struct{}{},
 	}
 }
