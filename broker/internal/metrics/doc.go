@@ -14,6 +14,8 @@
 //
 // The package keeps no history and does not evaluate health.
 //
+// Differs from Kafka: there is no metric TemporaryMemoryBytes.
+//
 // In Apache Kafka: KafkaMetricsGroup, RequestChannel.Metrics (RequestMetrics), BrokerTopicStats, and the gauges of each
 // subsystem. It also replaces the JMX exporter and separate lag exporters.
 package metrics

@@ -399,6 +399,9 @@ func (s *Shard) describeGroups(ids []string, version int16) []kmsg.DescribeGroup
 }
 
 // listGroups handles ListGroups.
+//
+// Differs from Kafka: the members of a described consumer group are sorted by their IDs, and so are the listed groups
+// of each partition of `__consumer_offsets`. Kafka returns them in the order of a hash table.
 func (s *Shard) listGroups(f filter) []kmsg.ListGroupsResponseGroup {
 	var list []kmsg.ListGroupsResponseGroup
 	for _, id := range sorts.SortedKeys(s.groups) {

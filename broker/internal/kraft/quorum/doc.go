@@ -15,6 +15,9 @@
 // epoch. The empty entry that raft appends after an election is stored as a LeaderChange control batch. The files
 // therefore hold all the state that raft needs, even if Apache Kafka wrote them.
 //
+// Differs from Kafka: controllers exchange their own Raft messages, and do not offer the APIs Vote, BeginQuorumEpoch
+// and EndQuorumEpoch. No client uses these APIs.
+//
 // The voter set is defined by the last Voters record in the log, whether or not it is committed. The leader changes one
 // voter at a time. A joining controller first receives the log as a raft learner, which only the leader knows about,
 // and becomes a voter when it has caught up. A removed voter continues as such a learner. A leader transfers its
