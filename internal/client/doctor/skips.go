@@ -13,7 +13,6 @@ import (
 	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/client/skips"
-	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/nodetag"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 )
@@ -98,7 +97,7 @@ func (e *examination) groupSkips() (queries, applications []skipper) {
 		byGroup[q.Group] = q
 	}
 	for _, g := range e.Groups.Value {
-		if strings.HasPrefix(g.Name, kafka.SQLPrefix) {
+		if admin.IsInternalGroup(g.Name) {
 			q := byGroup[g.Name]
 			s := skipper{name: cmp.Or(q.ID, g.Name), counts: map[string]int64{}}
 			s.addAll(g.Skips)
@@ -128,7 +127,7 @@ func (e *examination) shareSkips() (all []skipper) {
 		}
 		if b.Report == nil || len(b.Report.ShareSkips) == 0 { // A broker that counts skips also sends counts of 0.
 			if hasShareGroups {
-				e.omitNode(b.NodeID, "Apache Kafka and Moldau up to 0.2 do not count the skips of share groups")
+				e.omitNode(b.NodeID, "Apache Kafka and starting brokers do not count the skips of share groups")
 			}
 			continue
 		}
