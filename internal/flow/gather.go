@@ -22,7 +22,7 @@ import (
 	connectapi "moldau.dev/moldau/internal/connect/api"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/historytag"
-	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/schema/registryclient"
 	"moldau.dev/moldau/internal/streams/plan"
 	"moldau.dev/moldau/internal/streams/planstore"
@@ -143,7 +143,7 @@ func (g *gatherer) askBrokers(ctx context.Context) error {
 	wg.Go(func() {
 		var err error
 		g.tables, err = g.Cluster.ListTables(ctx)
-		if !errors.Is(err, storetag.ErrUnsupported) { // Such a broker has no tables.
+		if !errors.Is(err, rpc.ErrUnsupported) { // Such a broker has no tables.
 			g.miss("tables", err)
 		}
 	})

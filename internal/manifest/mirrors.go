@@ -14,7 +14,7 @@ import (
 	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
-	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/security/masking"
 )
 
@@ -75,7 +75,7 @@ func (m *mirrorState) hasReadOnlyTopics() bool {
 func (c *Cluster) readMirrors(ctx context.Context, s *state) error {
 	mirrors, err := c.Admin.ListMirrors(ctx)
 	switch {
-	case errors.Is(err, storetag.ErrUnsupported):
+	case errors.Is(err, rpc.ErrUnsupported):
 		return nil
 	case err != nil:
 		return fmt.Errorf("list the mirrors: %w", err)

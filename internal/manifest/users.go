@@ -12,7 +12,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client/admin"
-	"moldau.dev/moldau/internal/kafka/extension/operations"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/security/scram"
 )
 
@@ -120,7 +120,7 @@ func (c *Cluster) comparePasswords(ctx context.Context, s *state, users []User) 
 			}
 			c.progressf("comparing the password of %v", id)
 			switch same, err := c.Admin.HasPassword(ctx, id.user, id.mechanism, u.password); {
-			case isAny(err, operations.ErrUnsupported, admin.ErrUnauthorized):
+			case isAny(err, rpc.ErrUnsupported, admin.ErrUnauthorized):
 				return nil
 			case err != nil:
 				return fmt.Errorf("compare the password of %v: %w", id, err)

@@ -18,7 +18,7 @@ import (
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client/loadgen"
 	"moldau.dev/moldau/internal/kafka/extension/delaytag"
-	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 )
 
 // measureDelays measures delay topics. The records have random keys of 16 bytes, and random values of 100 bytes.
@@ -171,11 +171,11 @@ func (q delayedQueue) receive(ctx context.Context, count int64) (latenessMs []fl
 // awaitIndex waits until a single node has indexed all records.
 func (q delayedQueue) awaitIndex(ctx context.Context) error {
 	for pause.For(ctx, 200*time.Millisecond) == nil {
-		resp, err := q.Request(ctx, storetag.NewRequest(delaytag.Status, struct{}{}))
+		resp, err := q.Request(ctx, rpc.NewRequest(delaytag.Status, struct{}{}))
 		if err != nil {
 			return err
 		}
-		all, err := storetag.ResultOf(delaytag.Status, resp)
+		all, err := rpc.ResultOf(delaytag.Status, resp)
 		if !slices.ContainsFunc(all, func(s delaytag.PartitionStatus) bool { return s.Unindexed > 0 }) {
 			return err
 		}

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/delay/schedule"
 	"moldau.dev/moldau/broker/internal/network/peer"
@@ -16,7 +15,7 @@ import (
 	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
@@ -175,7 +174,7 @@ func (l *leader) send(o *schedule.Outbox, now time.Time) error {
 	case p.Leader == l.service.opts.NodeID:
 		result, err = l.service.Receive(l.ctx, d)
 	default:
-		result, err = call(l.ctx, l.client, p.Leader, Deliver, d)
+		result, err = rpc.Call(l.ctx, l.client.To(p.Leader), Deliver, d)
 	}
 	if err != nil {
 		return fmt.Errorf("the target %v does not accept the records: %w", tp, err)
@@ -219,9 +218,7 @@ func (l *leader) reportMismatch() {
 }
 
 // Deliver is the call with which the leader of a delay topic writes to the leader of the target.
-var Deliver = storetag.Method[Delivery, DeliveryResult]{
-	Name: "delay.deliver", Permission: kmsg.ACLOperationClusterAction,
-}
+var Deliver = rpc.Method[Delivery, DeliveryResult]{Name: "delay.deliver"}
 
 // Delivery is an outbox on its way to a target. Batch is empty if Count is 0.
 type Delivery struct {

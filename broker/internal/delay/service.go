@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/time/rate"
 
 	"moldau.dev/moldau/broker/internal/delay/steadyclock"
@@ -22,7 +21,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/extension"
-	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/streams/localstore"
 )
 
@@ -203,9 +202,7 @@ func (s *Service) maintainDB(ctx context.Context) {
 }
 
 // ReadClock is the call with which brokers compare their clocks.
-var ReadClock = storetag.Method[struct{}, steadyclock.Reading]{
-	Name: "delay.clock", Permission: kmsg.ACLOperationClusterAction,
-}
+var ReadClock = rpc.Method[struct{}, steadyclock.Reading]{Name: "delay.clock"}
 
 const (
 	// maxWitnesses is the number of other brokers whose clocks are read, and clockInterval is the time between reads.
@@ -243,7 +240,7 @@ func (s *Service) compareClocks(ctx context.Context) {
 		for _, id := range ids {
 			calls.Go(func() {
 				sent := clock.Read().Steady
-				if reading, err := call(ctx, client, id, ReadClock, struct{}{}); err == nil {
+				if reading, err := rpc.Call(ctx, client.To(id), ReadClock, struct{}{}); err == nil {
 					clock.Observe(id, sent, reading)
 					checkMajority()
 				}
@@ -286,14 +283,4 @@ func (s *Service) newClient(timeout time.Duration) *peer.Client {
 	o := s.opts.Brokers
 	o.RequestTimeout = timeout
 	return peer.New(o)
-}
-
-func call[Args, Result any](
-	ctx context.Context, client *peer.Client, to kafka.NodeID, method storetag.Method[Args, Result], args Args,
-) (result Result, err error) {
-	resp, err := client.Do(ctx, to, storetag.NewRequest(method, args))
-	if err != nil {
-		return result, err
-	}
-	return storetag.ResultOf(method, resp)
 }

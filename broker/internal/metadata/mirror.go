@@ -322,7 +322,7 @@ func AmbiguousProducerIDsRecord(end kafka.ProducerID) Record {
 // leader epoch is not that far above the source's, the controller raises it.
 const MirrorEpochMargin = 10
 
-// MirrorChange is a broker's request to the active controller. It travels in extension.MirrorTag.
+// MirrorChange is the argument of ChangeMirror.
 type MirrorChange struct {
 	Mirror string `json:"mirror"`
 	// Put replaces the definition. Create and Restart are as in mirrortag.PutArgs.

@@ -11,11 +11,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/network/peer"
 	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client/properties"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
-	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/security/masking"
 )
 
@@ -188,12 +189,12 @@ func (s *Service) checkCluster(ctx context.Context, image *metadata.Image, spec 
 	}
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	for _, r := range callBrokers(ctx, s, image.UnfencedBrokers(), LocalStatus, StatusArgs{}, s.LocalStatus) {
-		if errors.Is(r.err, storetag.ErrUnsupported) {
+	for _, r := range peer.CallEach(ctx, s.brokers, image.UnfencedBrokers(), LocalStatus, StatusArgs{}, s.LocalStatus) {
+		if errors.Is(r.Err, rpc.ErrUnsupported) {
 			return kafka.Errorf(kerr.UnsupportedVersion,
-				"Broker %d does not support mirrors. Run this version of Moldau on all brokers first.", r.broker)
-		} else if r.err != nil {
-			return r.err
+				"Broker %d does not support mirrors. Run this version of Moldau on all brokers first.", r.Broker)
+		} else if r.Err != nil {
+			return r.Err
 		}
 	}
 	return nil

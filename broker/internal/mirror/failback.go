@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/network/peer"
 	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/verdict"
 	"moldau.dev/moldau/internal/kafka"
@@ -65,13 +66,13 @@ func (s *Service) Compare(ctx context.Context, args mirrortag.CompareArgs) ([]mi
 		return nil, err
 	}
 	found, began := map[string][]Comparison{}, time.Now()
-	for _, r := range callBrokers(ctx, s, image.UnfencedBrokers(), LocalCompare, local, s.LocalCompare) {
-		if r.err != nil {
-			return nil, unavailable(r.err)
+	for _, r := range peer.CallEach(ctx, s.brokers, image.UnfencedBrokers(), LocalCompare, local, s.LocalCompare) {
+		if r.Err != nil {
+			return nil, unavailable(r.Err)
 		}
-		for _, c := range r.result {
+		for _, c := range r.Result {
 			p := image.Partition(kafka.TopicPartition{Topic: c.Topic, Partition: c.Partition})
-			if p != nil && p.Leader == r.broker {
+			if p != nil && p.Leader == r.Broker {
 				found[c.Topic] = append(found[c.Topic], c)
 			}
 		}

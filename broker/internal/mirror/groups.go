@@ -14,6 +14,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/coordinator/group"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/network/peer"
 	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
@@ -158,11 +159,11 @@ func (s *Service) findLocalQueues(ctx context.Context, mirror string) (map[strin
 
 // gatherGroups returns each broker's result of LocalGroups. It fails if some groups may be missing.
 func (s *Service) gatherGroups(ctx context.Context, image *metadata.Image, args GroupsArgs) (all []Groups, _ error) {
-	for _, r := range callBrokers(ctx, s, image.UnfencedBrokers(), LocalGroups, args, s.LocalGroups) {
-		if err := cmp.Or(r.err, checkGroupCoordinators(image)); err != nil {
+	for _, r := range peer.CallEach(ctx, s.brokers, image.UnfencedBrokers(), LocalGroups, args, s.LocalGroups) {
+		if err := cmp.Or(r.Err, checkGroupCoordinators(image)); err != nil {
 			return nil, unavailable(fmt.Errorf("cannot read the local groups: %w", err))
 		}
-		all = append(all, r.result)
+		all = append(all, r.Result)
 	}
 	return all, nil
 }
@@ -277,8 +278,8 @@ func (s *Service) limitOffsets(ctx context.Context, image *metadata.Image, ends 
 	defer cancel()
 	for chunk := range slices.Chunk(ends, offsetsPerCall) {
 		args := LimitArgs{image.Offset(), chunk}
-		for _, r := range callBrokers(ctx, s, image.UnfencedBrokers(), LimitOffsets, args, s.LimitOffsets) {
-			err = cmp.Or(err, r.err)
+		for _, r := range peer.CallEach(ctx, s.brokers, image.UnfencedBrokers(), LimitOffsets, args, s.LimitOffsets) {
+			err = cmp.Or(err, r.Err)
 		}
 	}
 	return cmp.Or(checkGroupCoordinators(image), err)

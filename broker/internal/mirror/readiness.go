@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/network/peer"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
@@ -44,8 +45,8 @@ func (s *Service) Sync(ctx context.Context, selection mirrortag.Selection) (mirr
 		return mirrortag.Readiness{}, err
 	}
 	args := SyncArgs{image.Offset(), selection}
-	r := callBrokers(ctx, s, []kafka.NodeID{coordinator(image)}, LocalSync, args, s.LocalSync)[0]
-	return r.result, r.err
+	r := peer.CallEach(ctx, s.brokers, []kafka.NodeID{coordinator(image)}, LocalSync, args, s.LocalSync)[0]
+	return r.Result, r.Err
 }
 
 // LocalSync runs a full round on the coordinator, and then checks that the source has stayed the same.

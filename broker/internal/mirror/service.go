@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"iter"
 	"log/slog"
-	"math"
 	"net"
 	"reflect"
 	"sync"
@@ -14,7 +13,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/semaphore"
 
 	"moldau.dev/moldau/broker/internal/base/throttle"
@@ -29,9 +27,8 @@ import (
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
-	"moldau.dev/moldau/internal/kafka/extension"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
-	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/security/sasl"
 )
 
@@ -76,15 +73,11 @@ type Service struct {
 	// applied is the last metadata that the replicas have applied completely.
 	applied atomic.Pointer[metadata.Image]
 	changed signal
-	// clients holds idle clients for the other brokers. Each call has its own, so that none waits behind a slow one.
-	clients chan *peer.Client
+	brokers *peer.Pool
 	// mirrors has the running mirrors by name.
 	mirrors   locked.Map[string, *mirror]
 	keyChecks *semaphore.Weighted
 }
-
-// maxIdleClients is the capacity of Service.clients.
-const maxIdleClients = 4
 
 // New returns a Service that does nothing until Run is called.
 func New(opts Options) *Service {
@@ -93,7 +86,7 @@ func New(opts Options) *Service {
 	}
 	opts.Brokers.ClientID = fmt.Sprintf("broker-%d-mirrors", opts.NodeID)
 	s := &Service{
-		opts: opts, changed: newSignal(), clients: make(chan *peer.Client, maxIdleClients),
+		opts: opts, changed: newSignal(), brokers: peer.NewPool(opts.NodeID, opts.Brokers),
 		keyChecks: semaphore.NewWeighted(concurrentKeyChecks),
 	}
 	s.applied.Store(metadata.EmptyImage())
@@ -134,9 +127,7 @@ func (s *Service) Run(ctx context.Context) error {
 	for _, m := range running {
 		m.stop()
 	}
-	for len(s.clients) > 0 {
-		s.takeClient().Close()
-	}
+	s.brokers.Close()
 	return nil
 }
 
@@ -286,18 +277,12 @@ func (s *Service) commit(ctx context.Context, change metadata.MirrorChange) (map
 func (s *Service) commitOnce(ctx context.Context, change *metadata.MirrorChange, failed map[string]error) error {
 	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
-	req := &kmsg.AllocateProducerIDsRequest{BrokerID: int32(s.opts.NodeID), BrokerEpoch: int64(s.opts.BrokerEpoch())}
-	extension.PutJSON(&req.UnknownTags, extension.MirrorTag, change)
-	resp, err := s.opts.Controller.AllocateProducerIDs(ctx, req)
-	if err == nil {
-		err = kerr.ErrorForCode(resp.ErrorCode)
-	}
-	if err != nil {
-		return unavailable(fmt.Errorf("the active controller has not confirmed the change: %w", err))
-	}
-	result, ok := extension.GetJSON[metadata.MirrorResult](&resp.UnknownTags, extension.MirrorTag, math.MaxInt)
-	if !ok {
+	send := channel.CallSender(s.opts.Controller, s.opts.NodeID, s.opts.BrokerEpoch())
+	result, err := rpc.Call(ctx, send, metadata.ChangeMirror, *change)
+	if errors.Is(err, rpc.ErrUnsupported) {
 		return kafka.Errorf(kerr.UnsupportedVersion, "The active controller does not support mirrors. Upgrade it.")
+	} else if err != nil {
+		return unavailable(fmt.Errorf("the active controller has not confirmed the change: %w", err))
 	}
 	s.opts.AuditACLs(change.Mirror, result.ACLChanges)
 	for name, e := range result.Errors {
@@ -332,52 +317,6 @@ func messageOf(err error) string {
 		return e.Message
 	}
 	return err.Error()
-}
-
-func (s *Service) takeClient() *peer.Client {
-	select {
-	case c := <-s.clients:
-		return c
-	default:
-		return peer.New(s.opts.Brokers)
-	}
-}
-
-// reply is one broker's result of a call.
-type reply[Result any] struct {
-	broker kafka.NodeID
-	result Result
-	err    error
-}
-
-// callBrokers runs a method on the brokers concurrently. On this broker, it calls local instead of using the network.
-func callBrokers[Args, Result any](
-	ctx context.Context, s *Service, brokers []kafka.NodeID, method storetag.Method[Args, Result], args Args,
-	local func(context.Context, Args) (Result, error),
-) []reply[Result] {
-	c, replies := s.takeClient(), make([]reply[Result], len(brokers))
-	var calls sync.WaitGroup
-	for i, id := range brokers {
-		calls.Go(func() {
-			r := &replies[i]
-			r.broker = id
-			if id == s.opts.NodeID {
-				r.result, r.err = local(ctx, args)
-			} else if resp, err := c.Do(ctx, id, storetag.NewRequest(method, args)); err == nil {
-				r.result, r.err = storetag.ResultOf(method, resp)
-			} else {
-				c.Disconnect(func(node kafka.NodeID) bool { return node == id })
-				r.err = unavailable(err)
-			}
-		})
-	}
-	calls.Wait()
-	select {
-	case s.clients <- c:
-	default:
-		c.Close()
-	}
-	return replies
 }
 
 // signal wakes one goroutine. Notifications that arrive while it works are merged.

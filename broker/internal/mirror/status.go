@@ -6,29 +6,24 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/network/peer"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
-	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 )
 
 // These are the calls between the brokers of a cluster. The methods of Service with the same names implement them.
 var (
-	LocalStatus   = brokerMethod[StatusArgs, BrokerStatus]("mirror-local-status")
-	LocalSync     = brokerMethod[SyncArgs, mirrortag.Readiness]("mirror-local-sync")
-	LocalCompare  = brokerMethod[CompareArgs, []Comparison]("mirror-local-compare")
-	ImportOffsets = brokerMethod[ImportArgs, map[string]ImportFailure]("mirror-import-offsets")
-	LocalGroups   = brokerMethod[GroupsArgs, Groups]("mirror-local-groups")
-	LimitOffsets  = brokerMethod[LimitArgs, struct{}]("mirror-limit-offsets")
+	LocalStatus   = rpc.Method[StatusArgs, BrokerStatus]{Name: "mirror-local-status"}
+	LocalSync     = rpc.Method[SyncArgs, mirrortag.Readiness]{Name: "mirror-local-sync"}
+	LocalCompare  = rpc.Method[CompareArgs, []Comparison]{Name: "mirror-local-compare"}
+	ImportOffsets = rpc.Method[ImportArgs, map[string]ImportFailure]{Name: "mirror-import-offsets"}
+	LocalGroups   = rpc.Method[GroupsArgs, Groups]{Name: "mirror-local-groups"}
+	LimitOffsets  = rpc.Method[LimitArgs, struct{}]{Name: "mirror-limit-offsets"}
 )
-
-func brokerMethod[Args, Result any](name string) storetag.Method[Args, Result] {
-	return storetag.Method[Args, Result]{Name: name, Permission: kmsg.ACLOperationClusterAction}
-}
 
 // statusTimeout limits the wait for the status of a broker's partitions.
 const statusTimeout = 2 * time.Second
@@ -154,16 +149,16 @@ func (s *Service) gather(ctx context.Context, image *metadata.Image, args Status
 	defer cancel()
 	args.MetadataOffset = image.Offset()
 	all := &clusterStatus{image: image, partitions: map[kafka.TopicPartition]*PartitionStatus{}}
-	for i, r := range callBrokers(ctx, s, image.UnfencedBrokers(), LocalStatus, args, s.LocalStatus) {
-		if i == 0 && r.err != nil {
-			all.sync.Error = fmt.Sprintf("broker %d coordinates the mirror, but does not respond", r.broker)
+	for i, r := range peer.CallEach(ctx, s.brokers, image.UnfencedBrokers(), LocalStatus, args, s.LocalStatus) {
+		if i == 0 && r.Err != nil {
+			all.sync.Error = fmt.Sprintf("broker %d coordinates the mirror, but does not respond", r.Broker)
 		} else if i == 0 {
-			all.sync, all.obstacle = r.result.Sync, r.result.Obstacle
+			all.sync, all.obstacle = r.Result.Sync, r.Result.Obstacle
 		}
-		for topic, partitions := range r.result.Topics {
+		for topic, partitions := range r.Result.Topics {
 			for i := range partitions {
 				tp := kafka.TopicPartition{Topic: topic, Partition: partitions[i].Partition.Partition}
-				if p := image.Partition(tp); p != nil && p.Leader == r.broker {
+				if p := image.Partition(tp); p != nil && p.Leader == r.Broker {
 					all.partitions[tp] = &partitions[i]
 				}
 			}

@@ -16,6 +16,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/coordinator/group"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/network/peer"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/base/sorts"
@@ -261,15 +262,15 @@ func (s *Service) importGroups(ctx context.Context, all ImportArgs) map[string]e
 	}
 	var mu sync.Mutex // mu guards failed.
 	var calls errgroup.Group
-	calls.SetLimit(maxIdleClients)
+	calls.SetLimit(peer.MaxIdleClients)
 	for broker, groups := range byBroker {
 		calls.Go(func() error {
 			for _, chunk := range splitGroups(groups) {
 				args := ImportArgs{image.Offset(), chunk, all.IsRestore}
-				r := callBrokers(ctx, s, []kafka.NodeID{broker}, ImportOffsets, args, s.ImportOffsets)[0]
+				r := peer.CallEach(ctx, s.brokers, []kafka.NodeID{broker}, ImportOffsets, args, s.ImportOffsets)[0]
 				mu.Lock()
 				for _, g := range chunk {
-					if err := cmp.Or(r.err, r.result[g.Group].err()); err != nil {
+					if err := cmp.Or(r.Err, r.Result[g.Group].err()); err != nil {
 						failed[g.Group] = err
 					}
 				}

@@ -17,7 +17,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
-	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 )
 
 // topicSelector returns a function that reports whether a valid Spec selects a topic.
@@ -219,9 +219,7 @@ func (r *round) classifyTopics(ctx context.Context, image *metadata.Image) (adde
 // it back would leave it read-only on both sides. Only a Moldau that lets the user describe its mirrors can tell.
 func (r *round) copiesOfThisCluster(ctx context.Context) func(topic string) bool {
 	copies := map[string]bool{}
-	req := storetag.NewRequest(mirrortag.Describe, mirrortag.DescribeArgs{})
-	if resp, err := r.source.client.Request(ctx, req); err == nil {
-		mirrors, _ := storetag.ResultOf(mirrortag.Describe, resp)
+	if mirrors, err := rpc.Call(ctx, r.source.client.Request, mirrortag.Describe, mirrortag.DescribeArgs{}); err == nil {
 		for _, m := range mirrors {
 			for _, t := range m.Topics {
 				copies[t.Name] = m.SourceClusterID == r.service.opts.ClusterID && t.State.IsReadOnly()

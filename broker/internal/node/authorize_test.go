@@ -25,6 +25,7 @@ import (
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 )
 
 const withAuthorizer = "authorizer.class.name=" + config.StandardAuthorizer
@@ -123,7 +124,8 @@ func TestBrokerOnlyNodeEnforcesACLs(t *testing.T) {
 	if _, _, err := reader.ProducerID(t.Context()); !errors.Is(err, kerr.ClusterAuthorizationFailed) {
 		t.Errorf("InitProducerID without write permission: got %v, want CLUSTER_AUTHORIZATION_FAILED", err)
 	}
-	if resp, err := reader.SeedBrokers()[0].Request(t.Context(), cluster.RelayRequest([]byte("{}"))); err != nil ||
+	relayed := rpc.NewRequest(cluster.Relay, rpc.Raw("{}"))
+	if resp, err := reader.SeedBrokers()[0].Request(t.Context(), relayed); err != nil ||
 		resp.(*kmsg.DescribeClusterResponse).ErrorCode != kerr.ClusterAuthorizationFailed.Code {
 		t.Errorf("relay request from a client: got %+v, %v, want CLUSTER_AUTHORIZATION_FAILED", resp, err)
 	}

@@ -19,6 +19,7 @@ import (
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 	"moldau.dev/moldau/internal/kafka/record"
 	"moldau.dev/moldau/internal/objstore"
@@ -146,8 +147,8 @@ func (b *brokerServer) allowsEveryoneWithoutACLs() bool {
 	return settings.HasAuthorizer && config.Policy(settings.Raw()).AllowIfNoACL
 }
 
-// backupCalls returns the calls of package storetag that concern backups.
-func (b *brokerServer) backupCalls() []cluster.StoreCall {
+// backupCalls returns the private calls that concern backups.
+func (b *brokerServer) backupCalls() []rpc.Handler {
 	backups := b.backups.Load()
 	describe := func(ctx context.Context, rc *request.Context, _ struct{}) (status storetag.BackupStatus, _ error) {
 		if backups == nil {
@@ -163,17 +164,17 @@ func (b *brokerServer) backupCalls() []cluster.StoreCall {
 		}
 		return backups.Start()
 	}
-	calls := []cluster.StoreCall{
-		cluster.HandleStoreCall(storetag.DescribeBackups, describe),
-		cluster.HandleStoreCall(storetag.StartBackup, start),
+	calls := []rpc.Handler{
+		rpc.Handle(storetag.DescribeBackups, describe),
+		rpc.Handle(storetag.StartBackup, start),
 	}
 	if backups == nil {
 		return calls
 	}
-	return append(calls, cluster.BlockingStoreCall(backup.Step, backups.TakeStep),
-		cluster.BlockingStoreCall(backup.RequestPoint, backups.RequestPoint),
-		cluster.BlockingStoreCall(backup.FindShort, backups.FindShort),
-		cluster.BlockingStoreCall(backup.Load, backups.Load))
+	return append(calls, cluster.BlockingCall(backup.Step, backups.TakeStep),
+		cluster.BlockingCall(backup.RequestPoint, backups.RequestPoint),
+		cluster.BlockingCall(backup.FindShort, backups.FindShort),
+		cluster.BlockingCall(backup.Load, backups.Load))
 }
 
 // hideTopics replaces the topic lists of the points by copies without the topics that the client may not describe.

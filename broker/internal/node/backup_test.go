@@ -35,6 +35,7 @@ import (
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/acl"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 	"moldau.dev/moldau/internal/kafka/quotatest"
 	"moldau.dev/moldau/internal/nodehooks"
@@ -895,18 +896,18 @@ func TestBackupCallsNeedPermissions(t *testing.T) {
 	_, err := kadm.NewClient(root).CreateTopic(t.Context(), 1, 1, nil, "secret")
 	must.OK(t, err)
 	createBackup(t, root)
-	requests := map[string]*kmsg.DescribeClusterRequest{
-		"describe": storetag.NewRequest(storetag.DescribeBackups, struct{}{}),
-		"start":    storetag.NewRequest(storetag.StartBackup, struct{}{}),
-		"step":     storetag.NewRequest(backup.Step, backup.StepArgs{}),
-		"load":     storetag.NewRequest(backup.Load, backup.LoadArgs{}),
-		"short":    storetag.NewRequest(backup.FindShort, backup.LoadArgs{}),
+	requests := map[string]kmsg.Request{
+		"describe": rpc.NewRequest(storetag.DescribeBackups, struct{}{}),
+		"start":    rpc.NewRequest(storetag.StartBackup, struct{}{}),
+		"step":     rpc.NewRequest(backup.Step, backup.StepArgs{}),
+		"load":     rpc.NewRequest(backup.Load, backup.LoadArgs{}),
+		"short":    rpc.NewRequest(backup.FindShort, backup.LoadArgs{}),
 	}
 	allowed := func() (names []string) {
 		for name, req := range requests {
-			resp, err := req.RequestWith(t.Context(), alice)
+			resp, err := alice.Request(t.Context(), req)
 			must.OK(t, err)
-			if resp.ErrorCode != kerr.ClusterAuthorizationFailed.Code {
+			if resp.(*kmsg.DescribeClusterResponse).ErrorCode != kerr.ClusterAuthorizationFailed.Code {
 				names = append(names, name)
 			}
 		}

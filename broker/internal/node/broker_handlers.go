@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker/internal/api"
+	"moldau.dev/moldau/broker/internal/api/cluster"
 	"moldau.dev/moldau/broker/internal/api/groups"
 	"moldau.dev/moldau/broker/internal/api/mirrors"
 	"moldau.dev/moldau/broker/internal/api/records"
@@ -17,9 +18,11 @@ import (
 	"moldau.dev/moldau/broker/internal/metrics/timeseries"
 	"moldau.dev/moldau/broker/internal/network"
 	"moldau.dev/moldau/broker/internal/network/peer"
+	"moldau.dev/moldau/broker/internal/remote/diskless"
 	"moldau.dev/moldau/broker/internal/replica/fetchsession"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/service"
 )
 
@@ -40,14 +43,15 @@ func (b *brokerServer) serve(ctx context.Context) error {
 	if s.authorizer != nil {
 		mirrorHandlers.Image = s.authorizer.Image
 	}
-	handlers.Cluster.StoreCalls = slices.Concat(b.storeCalls(), b.backupCalls(), b.delayCalls(), mirrorHandlers.Calls())
+	handlers.Cluster.Calls = slices.Concat(b.storeCalls(), b.backupCalls(), b.delayCalls(), mirrorHandlers.Calls())
+	handlers.Cluster.Calls = append(handlers.Cluster.Calls,
+		cluster.NodeReportCall(b.meta.newNodeReports()), cluster.RelayCall(s.gateway.HandleRelayed))
 	if b.tier != nil {
 		handlers.Cluster.TierStatus = b.tier.PartitionStatus
-		handlers.Cluster.HandleDiskless = b.diskless.Handle
+		handlers.Cluster.Calls = append(handlers.Cluster.Calls, b.disklessCall())
 	}
 	handlers.Cluster.Writers = b.replicas.Writers
 	handlers.Cluster.AlterLogDir = b.replicas.AlterLogDir
-	handlers.Cluster.HandleRelayed = s.gateway.HandleRelayed
 	if len(s.cfg.hooks.Services) > 0 {
 		handlers.Cluster.Services = s.gateway
 	}
@@ -87,6 +91,14 @@ func (b *brokerServer) serve(ctx context.Context) error {
 	})
 	b.serveDynamicListeners(ctx, server)
 	return nil
+}
+
+// disklessCall returns the handler of the other brokers' calls about diskless topics.
+func (b *brokerServer) disklessCall() rpc.Handler {
+	return rpc.Handle(diskless.Call, func(ctx context.Context, rc *request.Context, payload rpc.Raw) (rpc.Raw, error) {
+		rc.IsFromBroker = true
+		return b.diskless.Handle(ctx, payload)
+	})
 }
 
 // recordHandlers returns the handlers of the requests that write and read records.

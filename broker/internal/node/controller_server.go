@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"moldau.dev/moldau/broker/internal/api"
+	"moldau.dev/moldau/broker/internal/api/cluster"
 	"moldau.dev/moldau/broker/internal/api/controllers"
 	"moldau.dev/moldau/broker/internal/base/loggers"
 	"moldau.dev/moldau/broker/internal/kraft/channel"
@@ -17,6 +18,7 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/metrics"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 )
 
 // controllerServer holds the components of the controller role. It corresponds to Kafka's ControllerServer.
@@ -207,6 +209,7 @@ func (c *controllerServer) serve(m *metadataLayer) {
 	handlers := m.commonHandlers(own.Forward, m.metadata.Image)
 	handlers.Controllers = own
 	handlers.Cluster.ControllerState = c.member.State
+	handlers.Cluster.Calls = []rpc.Handler{cluster.ControllerReportCall(m.newNodeReports())}
 	c.shared.startServer(api.Controller, handlers, m.quotas, nil)
 	if m.monitor != nil {
 		c.shared.metrics.Attach(func(sources *metrics.Sources) { sources.Liveness = m.monitor })

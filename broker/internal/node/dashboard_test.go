@@ -18,6 +18,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 )
 
@@ -77,11 +78,11 @@ func TestDashboardAndAlertsUseMetricsThatExist(t *testing.T) {
 // addMirrorSeries adds the series that a node exports only while it mirrors a source.
 func addMirrorSeries(t *testing.T, known map[string]map[string]bool, source string) {
 	standby := startNode(t)
-	put := storetag.NewRequest(mirrortag.Put, mirrortag.PutArgs{Create: true, Spec: mirrortag.Spec{
+	put := rpc.NewRequest(mirrortag.Put, mirrortag.PutArgs{Create: true, Spec: mirrortag.Spec{
 		Name: "east", Source: map[string]string{"bootstrap.servers": source}, SyncIntervalMs: 20,
 	}})
 	response := sendRequest[*kmsg.DescribeClusterResponse](standby.rawWithTopicNames(), put)
-	must.Get(storetag.ResultOf(mirrortag.Put, response))(t)
+	must.Get(rpc.ResultOf(mirrortag.Put, response))(t)
 	must.Eventually(t, "the mirror has a lag and has copied the groups", func() bool {
 		for name, labels := range seriesOf(standby.scrape()) {
 			if strings.HasPrefix(name, "moldau_mirror_") {

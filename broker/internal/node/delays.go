@@ -8,13 +8,13 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/broker/internal/api/cluster"
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/delay"
 	"moldau.dev/moldau/broker/internal/delay/steadyclock"
 	"moldau.dev/moldau/broker/internal/metrics"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/extension/delaytag"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/streams/localstore"
 )
 
@@ -47,7 +47,7 @@ func (b *brokerServer) openDelayIndex() (localstore.DB, error) {
 	return open(filepath.Join(dirs[0], delay.IndexDir), b.shared.logger)
 }
 
-func (b *brokerServer) delayCalls() []cluster.StoreCall {
+func (b *brokerServer) delayCalls() []rpc.Handler {
 	status := func(_ context.Context, rc *request.Context, _ struct{}) (all []delaytag.PartitionStatus, _ error) {
 		mayDescribe := func(topic string) bool { return rc.Allows(kmsg.ACLOperationDescribe, request.Topic(topic)) }
 		rc.Wait(func() { all = b.delays.Status(mayDescribe) })
@@ -73,12 +73,12 @@ func (b *brokerServer) delayCalls() []cluster.StoreCall {
 		rc.IsFromBroker = true
 		return b.clock.Read(), nil
 	}
-	return []cluster.StoreCall{
-		cluster.HandleStoreCall(delaytag.Status, status),
-		cluster.HandleStoreCall(delaytag.Topics, b.listDelayTopics),
-		cluster.HandleStoreCall(delaytag.List, list),
-		cluster.HandleStoreCall(delay.Deliver, deliver),
-		cluster.HandleStoreCall(delay.ReadClock, readClock),
+	return []rpc.Handler{
+		rpc.Handle(delaytag.Status, status),
+		rpc.Handle(delaytag.Topics, b.listDelayTopics),
+		rpc.Handle(delaytag.List, list),
+		rpc.Handle(delay.Deliver, deliver),
+		rpc.Handle(delay.ReadClock, readClock),
 	}
 }
 

@@ -23,7 +23,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/compress"
 	"moldau.dev/moldau/internal/kafka/extension/delaytag"
-	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/kafka/extension/usertag"
 	"moldau.dev/moldau/internal/kafka/record"
 	"moldau.dev/moldau/internal/nodehooks"
@@ -137,8 +137,8 @@ func (f *delayFixture) wantAfter(d time.Duration, want string) {
 	}
 }
 
-func callAs[A, R any](f *delayFixture, cl *kgo.Client, method storetag.Method[A, R], args A) (R, error) {
-	return storetag.ResultOf(method, must.Get(cl.Request(f.t.Context(), storetag.NewRequest(method, args)))(f.t))
+func callAs[A, R any](f *delayFixture, cl *kgo.Client, method rpc.Method[A, R], args A) (R, error) {
+	return rpc.ResultOf(method, must.Get(cl.Request(f.t.Context(), rpc.NewRequest(method, args)))(f.t))
 }
 
 func (f *delayFixture) status() delaytag.PartitionStatus {

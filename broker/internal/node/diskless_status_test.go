@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 	"moldau.dev/moldau/internal/objstore/memstore"
 )
@@ -20,9 +21,9 @@ func TestMetricsAndTrafficCountTheRecordsOfDisklessTopics(t *testing.T) {
 	n.consume("clicks", 1000)
 
 	var clicks storetag.TopicTraffic
-	req := storetag.NewRequest(storetag.Traffic, struct{}{})
+	req := rpc.NewRequest(storetag.Traffic, struct{}{})
 	resp := sendRequest[*kmsg.DescribeClusterResponse](n.rawWithTopicNames(), req)
-	for _, traffic := range must.Get(storetag.ResultOf(storetag.Traffic, resp))(t) {
+	for _, traffic := range must.Get(rpc.ResultOf(storetag.Traffic, resp))(t) {
 		if traffic.Topic == "clicks" {
 			clicks = traffic
 		}

@@ -253,7 +253,7 @@ func (m *metadataLayer) commonHandlers(forward request.Handler, image func() *me
 			TokenKey: s.static.Broker.DelegationTokens.SecretKey,
 		},
 		Cluster: &cluster.Handlers{
-			Image: image, ClusterID: clusterID, Reports: m.newNodeReports(),
+			Image: image, ClusterID: clusterID,
 			ActiveController: func() kafka.NodeID {
 				leader, _ := m.role.raft.Leader()
 				return leader

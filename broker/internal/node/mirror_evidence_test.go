@@ -19,7 +19,7 @@ import (
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
-	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/moldautest"
 )
 
@@ -94,9 +94,9 @@ func (s *site) resumeAfter(source *site, change func(*mirrortag.PartitionDiffere
 	s.freeze("a")
 	var differences []mirrortag.Difference
 	must.Eventually(s.t, "the frozen topic is compared", func() (err error) {
-		request := storetag.NewRequest(mirrortag.Compare, mirrortag.CompareArgs{Selection: east})
+		request := rpc.NewRequest(mirrortag.Compare, mirrortag.CompareArgs{Selection: east})
 		response := must.Get(s.Client().Request(s.t.Context(), request))(s.t)
-		differences, err = storetag.ResultOf(mirrortag.Compare, response)
+		differences, err = rpc.ResultOf(mirrortag.Compare, response)
 		return err
 	})
 	change(&differences[0].Partitions[0])
@@ -251,7 +251,7 @@ func (s *site) startQueueIn(topic string) {
 // syncFully runs a round that also copies the settings.
 func (s *site) syncFully() {
 	s.t.Helper()
-	must.Get(s.Client().Request(s.t.Context(), storetag.NewRequest(mirrortag.Sync, east)))(s.t)
+	must.Get(s.Client().Request(s.t.Context(), rpc.NewRequest(mirrortag.Sync, east)))(s.t)
 }
 
 const maxAgeKey = "moldau.share.record.max.age.ms"
@@ -577,8 +577,8 @@ func TestFailbackWaitsForTheConsumersOfDiscardedRecords(t *testing.T) {
 	if got := plan.Topics[0].Consumers; !slices.Equal(got, []string{"local"}) {
 		t.Errorf("the plan names the consumers %v", got)
 	}
-	request := storetag.NewRequest(mirrortag.Resume, mirrortag.ResumeArgs{Mirror: east.Mirror, Topics: plan.Topics})
-	_, err := storetag.ResultOf(mirrortag.Resume, must.Get(old.Client().Request(t.Context(), request))(t))
+	request := rpc.NewRequest(mirrortag.Resume, mirrortag.ResumeArgs{Mirror: east.Mirror, Topics: plan.Topics})
+	_, err := rpc.ResultOf(mirrortag.Resume, must.Get(old.Client().Request(t.Context(), request))(t))
 	if !strings.Contains(fmt.Sprint(err), "still has consumers; stop local") {
 		t.Fatalf("got %v, want a refusal", err)
 	}

@@ -18,7 +18,7 @@ import (
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
-	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/moldautest"
 )
 
@@ -101,9 +101,9 @@ func (s *site) failover(topics ...string) *admin.MirrorReport {
 	return must.Get(s.admin.FailoverMirror(s.t.Context(), admin.StopMirrorRequest{Selection: selection}))(s.t)
 }
 
-func call[Args any](s *site, method storetag.Method[Args, struct{}], args Args) {
-	response := must.Get(s.Client().Request(s.t.Context(), storetag.NewRequest(method, args)))(s.t)
-	_, err := storetag.ResultOf(method, response)
+func call[Args any](s *site, method rpc.Method[Args, struct{}], args Args) {
+	response := must.Get(s.Client().Request(s.t.Context(), rpc.NewRequest(method, args)))(s.t)
+	_, err := rpc.ResultOf(method, response)
 	// After a controller election, the broker sends a change again, and the controller rejects the repetition.
 	if !errors.Is(err, kerr.FencedLeaderEpoch) {
 		must.OK(s.t, err)

@@ -96,15 +96,15 @@ func (r *nodeReports) OfController(ctx context.Context, id kafka.NodeID) (*nodet
 	if _, known := r.controllerAddress(id); !known {
 		return nil, kafka.Errorf(kerr.BrokerNotAvailable, "Broker %d knows no controller %d.", r.shared.nodeID(), id)
 	}
-	req := nodetag.NewRequest(int32(id))
-	req.EndpointType = kafka.EndpointController
-	req.SetVersion(req.MaxVersion())
-	resp, err := r.controllers.Do(ctx, id, req)
-	if err != nil {
-		return nil, kafka.Errorf(kerr.BrokerNotAvailable, "Broker %d cannot reach the controller: %v.",
-			r.shared.nodeID(), err)
+	send := func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+		resp, err := r.controllers.Do(ctx, id, req)
+		if err != nil {
+			return nil, kafka.Errorf(kerr.BrokerNotAvailable, "Broker %d cannot reach the controller: %v.",
+				r.shared.nodeID(), err)
+		}
+		return resp, nil
 	}
-	report, err := nodetag.ReportOf(resp.(*kmsg.DescribeClusterResponse))
+	report, err := nodetag.Read(ctx, send, nodetag.ControllerReport, int32(id))
 	if errors.Is(err, kerr.ClusterAuthorizationFailed) {
 		// Do not pass this code on, because the client would conclude that its own permissions are insufficient. A
 		// controller that ignores the query requires ALTER for DescribeCluster, which brokers need not have.

@@ -15,11 +15,7 @@ import (
 
 func requestReport(t *testing.T, client *kgo.Client, node int32) (*nodetag.Report, error) {
 	t.Helper()
-	resp, err := nodetag.NewRequest(node).RequestWith(t.Context(), client.SeedBrokers()[0])
-	if err != nil {
-		t.Fatal(err)
-	}
-	return nodetag.ReportOf(resp)
+	return nodetag.Read(t.Context(), client.SeedBrokers()[0].Request, nodetag.NodeReport, node)
 }
 
 func TestBrokerForwardsAuthorizedReportQueriesToController(t *testing.T) {

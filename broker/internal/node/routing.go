@@ -6,10 +6,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api"
-	"moldau.dev/moldau/broker/internal/api/cluster"
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/api/routing"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 )
 
 // enableRouting makes the handlers keep the clients of diskless topics in their racks.
@@ -31,9 +31,9 @@ func (b *brokerServer) enableRouting(h *api.Handlers) {
 		kmsg.DeleteRecords:        request.Adapt(h.Records.DeleteRecords),
 		kmsg.WriteTxnMarkers:      request.Adapt(h.Transactions.WriteTxnMarkers),
 	}
-	h.Cluster.StoreCalls = append(h.Cluster.StoreCalls,
-		cluster.HandleStoreCall(routing.ForwardCall, forwarded.Serve),
-		cluster.HandleStoreCall(routing.ExemptCall, router.Exempt))
+	h.Cluster.Calls = append(h.Cluster.Calls,
+		rpc.Handle(routing.ForwardCall, forwarded.Serve),
+		rpc.Handle(routing.ExemptCall, router.Exempt))
 }
 
 func (b *brokerServer) isDiskless(topic string) bool {

@@ -13,6 +13,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 	"moldau.dev/moldau/internal/lake/source"
 	"moldau.dev/moldau/internal/objstore/memstore"
@@ -69,11 +70,11 @@ func TestTableStatusNeedsPermissionsOnTheTopic(t *testing.T) {
 		}})
 	alice := n.client(loginAs("alice"))
 	call := func(topic string) storetag.BrokerTables {
-		resp, err := alice.Request(t.Context(), storetag.NewRequest(storetag.Tables, storetag.TablesArgs{Topic: topic}))
+		resp, err := alice.Request(t.Context(), rpc.NewRequest(storetag.Tables, storetag.TablesArgs{Topic: topic}))
 		if err != nil {
 			t.Fatal(err)
 		}
-		result, err := storetag.ResultOf(storetag.Tables, resp)
+		result, err := rpc.ResultOf(storetag.Tables, resp)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -10,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"moldau.dev/moldau/broker/internal/api/cluster"
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/base/loggers"
 	"moldau.dev/moldau/broker/internal/kraft/channel"
@@ -23,7 +22,7 @@ import (
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/kafka/extension"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 	"moldau.dev/moldau/internal/objstore/restorepoint"
 )
@@ -109,18 +108,12 @@ func (b *brokerServer) startTiering(context.Context) (err error) {
 
 // reportStoreView implements tiering.Options.ReportView.
 func (b *brokerServer) reportStoreView(ctx context.Context, view metadata.StoreView) error {
-	req := &kmsg.AllocateProducerIDsRequest{
-		BrokerID: int32(b.shared.nodeID()), BrokerEpoch: int64(b.lifecycle.BrokerEpoch()),
-	}
-	extension.PutJSON(&req.UnknownTags, extension.StoreViewTag, view)
-	resp, err := b.meta.controller.AllocateProducerIDs(ctx, req)
-	switch {
-	case err != nil:
-		return err
-	case resp.ErrorCode != 0:
-		return kerr.ErrorForCode(resp.ErrorCode)
-	case resp.UnknownTags.Len() == 0:
+	send := channel.CallSender(b.meta.controller, b.shared.nodeID(), b.lifecycle.BrokerEpoch())
+	_, err := rpc.Call(ctx, send, metadata.ReportStoreView, view)
+	if errors.Is(err, rpc.ErrUnsupported) {
 		return errors.ErrUnsupported
+	} else if err != nil {
+		return err
 	}
 	_, err = b.meta.metadata.Await(ctx, func(image *metadata.Image) bool {
 		_, isMissing := image.StoreClaim().With(b.shared.nodeID(), view)
@@ -249,7 +242,7 @@ func (b *brokerServer) currentImage(ctx context.Context) (*metadata.Image, error
 }
 
 // storeCalls returns the handlers of the calls about tiered storage and Iceberg tables.
-func (b *brokerServer) storeCalls() []cluster.StoreCall {
+func (b *brokerServer) storeCalls() []rpc.Handler {
 	status := func(ctx context.Context, rc *request.Context, args storetag.StatusArgs) (storetag.BrokerStatus, error) {
 		if b.tier == nil {
 			return storetag.BrokerStatus{}, nil
@@ -283,10 +276,10 @@ func (b *brokerServer) storeCalls() []cluster.StoreCall {
 		}
 		return b.tier.StartCheck(args), nil
 	}
-	return []cluster.StoreCall{
-		cluster.HandleStoreCall(storetag.Status, status),
-		cluster.HandleStoreCall(storetag.StartCheck, check),
-		cluster.HandleStoreCall(storetag.Tables, b.describeTables),
-		cluster.HandleStoreCall(storetag.Traffic, b.describeTraffic),
+	return []rpc.Handler{
+		rpc.Handle(storetag.Status, status),
+		rpc.Handle(storetag.StartCheck, check),
+		rpc.Handle(storetag.Tables, b.describeTables),
+		rpc.Handle(storetag.Traffic, b.describeTraffic),
 	}
 }

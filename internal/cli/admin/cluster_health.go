@@ -14,7 +14,7 @@ import (
 	"moldau.dev/moldau/internal/base/verdict"
 	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/admin"
-	"moldau.dev/moldau/internal/kafka/extension/operations"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 )
 
 // waitPollInterval is the delay between two checks with --wait.
@@ -95,7 +95,7 @@ func awaitResult[T any](
 		if why == nil {
 			why = problem(result)
 		}
-		isPermanent := cmdline.ExitCode(err) == cmdline.ExitUsage || errors.Is(err, operations.ErrUnsupported)
+		isPermanent := cmdline.ExitCode(err) == cmdline.ExitUsage || errors.Is(err, rpc.ErrUnsupported)
 		if why == nil || isPermanent || !t.env.Now().Before(end) {
 			return result, err
 		}

@@ -13,6 +13,7 @@ import (
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 )
 
@@ -21,7 +22,7 @@ var backupPolling = backoff.Policy{Min: 20 * time.Millisecond, Max: time.Second}
 
 // BackupStatus returns the restore points of the cluster and the state of its backups. The URL in the result is empty
 // if the cluster has no store. It requires the DESCRIBE permission on the cluster. The error matches
-// storetag.ErrUnsupported if the cluster runs Apache Kafka.
+// rpc.ErrUnsupported if the cluster runs Apache Kafka.
 func (cl *Client) BackupStatus(ctx context.Context) (status storetag.BackupStatus, err error) {
 	defer convertError(&err)
 	broker, err := cl.backupBroker(ctx)
@@ -92,15 +93,11 @@ func (cl *Client) backupBroker(ctx context.Context) (int32, error) {
 	return slices.Min(brokers.NodeIDs()), nil
 }
 
-// callBroker runs a method of package storetag on one broker.
+// callBroker makes a private call to one broker, and explains its errors to the user.
 func callBroker[Args, Result any](
-	ctx context.Context, cl *Client, broker int32, method storetag.Method[Args, Result], args Args,
+	ctx context.Context, cl *Client, broker int32, method rpc.Method[Args, Result], args Args,
 ) (result Result, err error) {
-	resp, err := cl.kgo.Broker(int(broker)).RetriableRequest(ctx, storetag.NewRequest(method, args))
-	if err != nil {
-		return result, err
-	}
-	result, err = storetag.ResultOf(method, resp)
+	result, err = rpc.Call(ctx, cl.kgo.Broker(int(broker)).RetriableRequest, method, args)
 	if rejection, ok := errors.AsType[*kafka.Error](err); ok {
 		if errors.Is(rejection.Code, kerr.KafkaStorageError) {
 			// The message is about the object store, so the usual hint about the broker's disk would mislead.
@@ -108,7 +105,7 @@ func callBroker[Args, Result any](
 		}
 		return result, client.ExplainError(rejection.Code, rejection.Message)
 	}
-	if errors.Is(err, storetag.ErrUnsupported) {
+	if errors.Is(err, rpc.ErrUnsupported) {
 		return result, withHint(err, "it needs brokers that run Moldau with tiered storage")
 	}
 	return result, err

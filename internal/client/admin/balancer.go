@@ -11,7 +11,7 @@ import (
 )
 
 // BalancerStatus returns the balancer's moves and what prevents further moves. The error matches
-// operations.ErrUnsupported if the active controller has no balancer.
+// rpc.ErrUnsupported if the active controller has no balancer.
 func (cl *Client) BalancerStatus(ctx context.Context) (_ *operations.BalancerStatus, err error) {
 	defer convertError(&err)
 	status, err := call(ctx, cl, operations.DescribeBalancer, struct{}{})

@@ -6,23 +6,19 @@ import (
 
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/kafka/extension/operations"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 )
 
-// call runs one of Moldau's own methods on the active controller. The error matches operations.ErrUnsupported if the
+// call runs one of Moldau's own methods on the active controller. The error matches rpc.ErrUnsupported if the
 // controller does not know the method.
 func call[Args, Result any](
-	ctx context.Context, cl *Client, method operations.Method[Args, Result], args Args,
+	ctx context.Context, cl *Client, method rpc.Method[Args, Result], args Args,
 ) (result Result, err error) {
-	resp, err := cl.kgo.Request(ctx, method.NewRequest(args, cl.timeoutMillis()))
-	if err != nil {
-		return result, err
-	}
-	result, err = method.ResultOf(resp)
+	result, err = rpc.Call(ctx, rpc.WithTimeout(cl.kgo.Request, cl.timeoutMillis()), method, args)
 	if rejection, ok := errors.AsType[*kafka.Error](err); ok {
 		return result, client.ExplainError(rejection.Code, rejection.Message)
 	}
-	if errors.Is(err, operations.ErrUnsupported) {
+	if errors.Is(err, rpc.ErrUnsupported) {
 		return result, withHint(err, "it needs controllers that run Moldau 0.2 or later")
 	}
 	return result, err

@@ -14,7 +14,7 @@ import (
 )
 
 // Decommissions returns the decommissions that are in progress or complete, ordered by node ID. The error matches
-// operations.ErrUnsupported if the active controller cannot decommission nodes.
+// rpc.ErrUnsupported if the active controller cannot decommission nodes.
 func (cl *Client) Decommissions(ctx context.Context) (_ []operations.Decommission, err error) {
 	defer convertError(&err)
 	all, err := call(ctx, cl, operations.DescribeDecommissions, struct{}{})

@@ -20,7 +20,7 @@ import (
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/extension/delaytag"
-	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/kafka/fetch"
 	"moldau.dev/moldau/internal/kafka/queueheader"
 )
@@ -196,7 +196,7 @@ func (cl *Client) readDelayTopics(
 	}
 	wg.Wait()
 	for i, err := range errs {
-		if !errors.Is(err, storetag.ErrUnsupported) { // Such a broker has no delay topics, or reports only its own.
+		if !errors.Is(err, rpc.ErrUnsupported) { // Such a broker has no delay topics, or reports only its own.
 			failed.add(err, "delay topics of broker %d", brokers[i].NodeID)
 		}
 	}

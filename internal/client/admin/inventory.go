@@ -189,11 +189,7 @@ func (cl *Client) readReport(ctx context.Context, broker, node int32) (*nodetag.
 	if err := cl.CheckClusterPermission(ctx, kmsg.ACLOperationDescribeConfigs); err != nil {
 		return nil, err
 	}
-	resp, err := nodetag.NewRequest(node).RequestWith(ctx, cl.kgo.Broker(int(broker)))
-	if err != nil {
-		return nil, toError(err)
-	}
-	report, err := nodetag.ReportOf(resp)
+	report, err := nodetag.Read(ctx, cl.kgo.Broker(int(broker)).Request, nodetag.NodeReport, node)
 	return report, toError(err)
 }
 

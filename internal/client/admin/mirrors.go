@@ -19,7 +19,7 @@ import (
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
-	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 )
 
 // PutMirror creates a mirror or replaces its definition. The brokers first connect to the source.
@@ -47,7 +47,7 @@ func (cl *Client) ChangedMirrorProperties(ctx context.Context, spec mirrortag.Sp
 }
 
 // ListMirrors returns the mirrors that the user may describe, sorted by name. Of their partitions, it returns only
-// those that are halted. The error matches storetag.ErrUnsupported if the cluster cannot have mirrors.
+// those that are halted. The error matches rpc.ErrUnsupported if the cluster cannot have mirrors.
 func (cl *Client) ListMirrors(ctx context.Context) (_ []mirrortag.Mirror, err error) {
 	defer convertError(&err)
 	mirrors, err := callMirror(ctx, cl, mirrortag.Describe, mirrortag.DescribeArgs{})
@@ -167,25 +167,16 @@ func (sourceCall) Timeout() int32 { return int32(defaultRequestTimeout.Milliseco
 // callMirror runs a method of package mirrortag, and retries temporary errors until the request timeout. The Client
 // keeps to one broker until that broker fails, so that each call sees the changes of the earlier calls.
 func callMirror[Args, Result any](
-	ctx context.Context, cl *Client, method storetag.Method[Args, Result], args Args,
+	ctx context.Context, cl *Client, method rpc.Method[Args, Result], args Args,
 ) (result Result, err error) {
-	var req kmsg.Request = storetag.NewRequest(method, args)
-	switch method.Name {
-	case mirrortag.Put.Name, mirrortag.Sync.Name, mirrortag.Compare.Name, mirrortag.Uncopied.Name:
-		req = sourceCall{storetag.NewRequest(method, args)}
-	}
 	deadline := cl.opts.Now().Add(cl.opts.RequestTimeout)
 	for retry := 0; ; retry++ {
 		broker, err := cl.chooseMirrorBroker(ctx, retry)
 		if err != nil && retry == 0 {
 			return result, err // The address is probably wrong.
 		}
-		var resp kmsg.Response
 		if err == nil {
-			resp, err = broker.Request(ctx, req)
-		}
-		if err == nil {
-			result, err = storetag.ResultOf(method, resp)
+			result, err = rpc.Call(ctx, mirrorSender(broker, method.Name), method, args)
 		}
 		if errors.Is(err, kerr.ClusterAuthorizationFailed) {
 			return result, mirrorDeniedError(method.Name, args)
@@ -198,6 +189,17 @@ func callMirror[Args, Result any](
 			return result, err
 		}
 	}
+}
+
+// mirrorSender returns the Sender for a method of package mirrortag. It waits longer if the method contacts the source.
+func mirrorSender(broker kmsg.Requestor, method string) rpc.Sender {
+	switch method {
+	case mirrortag.Put.Name, mirrortag.Sync.Name, mirrortag.Compare.Name, mirrortag.Uncopied.Name:
+		return func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+			return broker.Request(ctx, sourceCall{req.(*kmsg.DescribeClusterRequest)})
+		}
+	}
+	return broker.Request
 }
 
 // chooseMirrorBroker prefers the broker with the lowest ID, which coordinates the mirrors.
@@ -219,7 +221,7 @@ func isTemporaryMirrorError(err error) bool {
 		// An unknown topic is retriable for a producer, but here the user has named it.
 		return kerr.IsRetriable(rejection.Code) && !errors.Is(rejection.Code, kerr.UnknownTopicOrPartition)
 	}
-	return err != nil && !errors.Is(err, storetag.ErrUnsupported) // The broker did not respond.
+	return err != nil && !errors.Is(err, rpc.ErrUnsupported) // The broker did not respond.
 }
 
 func explainMirrorError(err error) error {
@@ -231,7 +233,7 @@ func explainMirrorError(err error) error {
 		}
 	}
 	switch {
-	case errors.Is(err, storetag.ErrUnsupported):
+	case errors.Is(err, rpc.ErrUnsupported):
 		return withHint(err, "connect to the Moldau cluster that receives the records, not to the source")
 	case errors.Is(err, kerr.ResourceNotFound):
 		return withHint(err, "a mirror belongs to the cluster that receives the records; "+

@@ -11,6 +11,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/kafka/extension/operations"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/kafka/placement"
 )
 
@@ -162,7 +163,7 @@ func (cl *Client) placementCluster(
 		moving[replicaKey{topic: r.Topic, partition: r.Partition}] = &inProgress[i]
 	}
 	decommissions, err := call(ctx, cl, operations.DescribeDecommissions, struct{}{})
-	if err != nil && !errors.Is(err, operations.ErrUnsupported) {
+	if err != nil && !errors.Is(err, rpc.ErrUnsupported) {
 		return nil, err
 	}
 	c := &placement.Cluster{}

@@ -78,7 +78,7 @@ type StoreBackups struct {
 
 // StoreStatus returns the state of the store and of the named topics, or of all tiered topics if there are none. It
 // requires the DESCRIBE permission on the cluster. Brokers that do not respond and partitions whose state is unknown
-// are partial failures. The error matches storetag.ErrUnsupported if a broker runs Apache Kafka.
+// are partial failures. The error matches rpc.ErrUnsupported if a broker runs Apache Kafka.
 func (cl *Client) StoreStatus(ctx context.Context, topics []string) (status StoreStatus, err error) {
 	defer convertError(&err)
 	if len(topics) > 0 {

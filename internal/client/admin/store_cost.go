@@ -17,6 +17,7 @@ import (
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 )
 
@@ -108,7 +109,7 @@ type CostEstimate struct {
 // EstimateCost estimates the monthly cost of topics as ordinary and as diskless topics. Without names, it covers the
 // topics whose names do not begin with an underscore. The cluster needs no store. The user needs the DESCRIBE
 // permission on the cluster and DESCRIBE_CONFIGS on the topics. Brokers and topics that cannot be read are partial
-// failures. The error matches storetag.ErrUnsupported if the brokers run Apache Kafka.
+// failures. The error matches rpc.ErrUnsupported if the brokers run Apache Kafka.
 func (cl *Client) EstimateCost(ctx context.Context, names []string, prices Prices) (e CostEstimate, err error) {
 	defer convertError(&err)
 	cluster, err := cl.kadm.Metadata(ctx)
@@ -169,8 +170,8 @@ func (cl *Client) readTopicTraffic(ctx context.Context, ids []int32) (map[int32]
 	for i, id := range ids {
 		if errs[i] == nil {
 			traffic[id] = results[i]
-		} else if errors.Is(errs[i], storetag.ErrUnsupported) {
-			errs[i] = withHint(storetag.ErrUnsupported, "it needs brokers that run Moldau with diskless topics")
+		} else if errors.Is(errs[i], rpc.ErrUnsupported) {
+			errs[i] = withHint(rpc.ErrUnsupported, "it needs brokers that run Moldau with diskless topics")
 		}
 		failed.add(errs[i], "traffic of broker %d", id)
 	}

@@ -67,7 +67,7 @@ type TableDescription struct {
 }
 
 // ListTables returns the tables of the topics that the user may describe, ordered by topic and without their columns.
-// Brokers that do not respond are partial failures. The error matches storetag.ErrUnsupported if a broker runs Apache
+// Brokers that do not respond are partial failures. The error matches rpc.ErrUnsupported if a broker runs Apache
 // Kafka.
 func (cl *Client) ListTables(ctx context.Context) (_ []Table, err error) {
 	defer convertError(&err)

@@ -107,7 +107,7 @@ func (cl *Client) SetPassword(ctx context.Context, req SetPasswordRequest) (err 
 }
 
 // HasPassword reports whether password is the user's current password for a mechanism. It needs the same permission as
-// SetPassword. The error matches operations.ErrUnsupported if the controller is Apache Kafka's.
+// SetPassword. The error matches rpc.ErrUnsupported if the controller is Apache Kafka's.
 func (cl *Client) HasPassword(
 	ctx context.Context, user string, m scram.Mechanism, password string,
 ) (_ bool, err error) {

@@ -11,7 +11,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/extension/nodetag"
-	"moldau.dev/moldau/internal/kafka/extension/operations"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 )
 
 // cluster adds what several checks derive from the facts.
@@ -197,7 +197,7 @@ func explain(err error, permission string) string {
 	switch rejection, isRejection := errors.AsType[*kafka.Error](err); {
 	case errors.Is(err, admin.ErrUnauthorized):
 		return "the user lacks the " + permission
-	case errors.Is(err, nodetag.ErrUnsupported), errors.Is(err, operations.ErrUnsupported):
+	case errors.Is(err, nodetag.ErrUnsupported), errors.Is(err, rpc.ErrUnsupported):
 		return needsMoldau
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled): // Gather cancels late requests.
 		return "the request has timed out"

@@ -8,6 +8,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/sorts"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 )
 
@@ -15,7 +16,7 @@ import (
 const minRackSampleBytes = 64 << 20
 
 func checkDiskless(e *examination) {
-	if !errors.Is(e.Store.Err, storetag.ErrUnsupported) {
+	if !errors.Is(e.Store.Err, rpc.ErrUnsupported) {
 		e.omitUnknownStore()
 	}
 	topics := map[string]bool{}

@@ -18,6 +18,7 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/nodetag"
 	"moldau.dev/moldau/internal/kafka/extension/operations"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/kafka/extension/scrubtag"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 )
@@ -412,10 +413,10 @@ func storeScenarios() []scenario {
 		{"a table with a warning", func(f *Facts) {
 			f.Tables.Value = []admin.Table{{Topic: "orders", Warnings: []string{"no such column"}}}
 		}, "tables warning", "orders: no such column"},
-		{"Apache Kafka has no tables", func(f *Facts) { f.Tables.Err = storetag.ErrUnsupported }, "", ""},
-		{"Apache Kafka without a tier", func(f *Facts) { f.Store.Err = storetag.ErrUnsupported }, "", ""},
+		{"Apache Kafka has no tables", func(f *Facts) { f.Tables.Err = rpc.ErrUnsupported }, "", ""},
+		{"Apache Kafka without a tier", func(f *Facts) { f.Store.Err = rpc.ErrUnsupported }, "", ""},
 		{"Apache Kafka with a tier", func(f *Facts) {
-			f.Store.Err, f.Topics[0].Settings.Tiered = storetag.ErrUnsupported, true
+			f.Store.Err, f.Topics[0].Settings.Tiered = rpc.ErrUnsupported, true
 		}, "store?, backups?", ""},
 	}
 }
@@ -514,7 +515,7 @@ func missingFactScenarios() []scenario {
 			"versions warning, damaged-data?, temporary-data?, certificates?, features?", "node 1 (Apache Kafka 4.4)",
 		},
 		{"Apache Kafka with its defaults", func(f *Facts) {
-			f.Nodes, f.Balancer.Err = f.Nodes[:3], operations.ErrUnsupported
+			f.Nodes, f.Balancer.Err = f.Nodes[:3], rpc.ErrUnsupported
 			for i := range f.Nodes {
 				asKafka(&f.Nodes[i], "PLAINTEXT://:9092")
 				f.Nodes[i].Configs["authorizer.class.name"] = ""

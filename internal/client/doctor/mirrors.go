@@ -9,7 +9,7 @@ import (
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
-	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 )
 
 // maxMirrorDelay limits the lag of a mirror, and the time that a topic spends in a failover or a failback.
@@ -17,7 +17,7 @@ const maxMirrorDelay = 5 * time.Minute
 
 func checkMirrors(e *examination) {
 	// A broker that does not support the call has no mirrors.
-	if err := e.Mirrors.Err; err != nil && !errors.Is(err, storetag.ErrUnsupported) {
+	if err := e.Mirrors.Err; err != nil && !errors.Is(err, rpc.ErrUnsupported) {
 		e.omitAll(explain(err, "DESCRIBE permission on the mirrors"))
 	}
 	for _, m := range e.Mirrors.Value {

@@ -9,7 +9,7 @@ import (
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/client/admin"
-	"moldau.dev/moldau/internal/kafka/extension/operations"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/kafka/extension/scrubtag"
 )
 
@@ -129,7 +129,7 @@ func checkMoves(e *examination) {
 	checkReassignments(e)
 	// A controller without a balancer has no moves of its own, so nothing remains unchecked.
 	if err := e.Balancer.Err; err != nil {
-		if !errors.Is(err, operations.ErrUnsupported) {
+		if !errors.Is(err, rpc.ErrUnsupported) {
 			e.omitAll(explain(err, describeCluster))
 		}
 		return

@@ -15,7 +15,7 @@ import (
 	"moldau.dev/moldau/internal/client/skips"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/nodetag"
-	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 )
 
 // skipPeriods says how long a skip is reported. The counts never decrease, so only their age can end a finding.
@@ -42,7 +42,7 @@ func checkSkips(e *examination) {
 	if e.Connectors.Err != nil {
 		e.omitAll("the connectors cannot be listed")
 	}
-	if err := e.Tables.Err; err != nil && !errors.Is(err, storetag.ErrUnsupported) {
+	if err := e.Tables.Err; err != nil && !errors.Is(err, rpc.ErrUnsupported) {
 		e.omitAll("not all tables can be listed")
 	}
 	if err := e.Groups.Err; err != nil {

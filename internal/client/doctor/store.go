@@ -8,7 +8,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/client/admin"
-	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 )
 
 // backupGrace is added to two backup intervals to get the age from which a restore point is stale. It covers the
@@ -21,7 +21,7 @@ func (e *examination) omitUnknownStore() {
 	isTiered := func(t admin.TopicInventory) bool { return t.Settings != nil && t.Settings.Tiered }
 	switch err := e.Store.Err; {
 	case err == nil:
-	case !errors.Is(err, storetag.ErrUnsupported):
+	case !errors.Is(err, rpc.ErrUnsupported):
 		e.omitAll(explain(err, describeCluster))
 	case slices.ContainsFunc(e.Topics, isTiered):
 		e.omitAll("this needs brokers that run Moldau with tiered storage")

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/internal/base/human"
-	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 )
 
 // maxTableLag is the lag from which a table is far behind. It is twice the largest iceberg.commit.interval.ms.
@@ -14,7 +14,7 @@ const maxTableLag = 2 * time.Hour
 
 func checkTables(e *examination) {
 	// A broker that does not support the call has no tables.
-	if err := e.Tables.Err; err != nil && !errors.Is(err, storetag.ErrUnsupported) {
+	if err := e.Tables.Err; err != nil && !errors.Is(err, rpc.ErrUnsupported) {
 		e.omitAll(explain(err, "DESCRIBE permission on the topics"))
 	}
 	var failing, behind, warnings []string

@@ -12,7 +12,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
-	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 )
 
 // Mirror is a mirror of all topics. Its name is "east". Its methods end the test after an error.
@@ -79,12 +79,12 @@ func (m *Mirror) awaitState(want mirrortag.State) {
 	})
 }
 
-func call[Args, Result any](m *Mirror, method storetag.Method[Args, Result], args Args) (result Result) {
+func call[Args, Result any](m *Mirror, method rpc.Method[Args, Result], args Args) (result Result) {
 	m.t.Helper()
 	must.Eventually(m.t, method.Name, func() error {
-		resp, err := m.standby.Request(m.t.Context(), storetag.NewRequest(method, args))
+		resp, err := m.standby.Request(m.t.Context(), rpc.NewRequest(method, args))
 		if err == nil {
-			result, err = storetag.ResultOf(method, resp)
+			result, err = rpc.ResultOf(method, resp)
 		}
 		if !kerr.IsRetriable(err) {
 			must.OK(m.t, err)

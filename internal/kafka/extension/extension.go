@@ -4,7 +4,8 @@
 // clients skip, or a special value in an existing field. The tag numbers are far above Kafka's own, which count from 0.
 // A number must be unique within the structure that carries it, and it must never change or be reused.
 //
-// Declare every new extension here. The subpackages define the payloads that both brokers and clients read.
+// Declare every new extension here. The subpackages define the payloads that both brokers and clients read. Package rpc
+// lists the private calls, which are the fields that replace the meaning of their request.
 package extension
 
 // These tagged fields are exchanged between clients and brokers. A broker includes a tagged field in a response only if
@@ -44,8 +45,8 @@ const (
 	// NodeReportTag carries the facts about a node that 'moldau doctor' checks in DescribeCluster. Package nodetag
 	// defines the payloads.
 	NodeReportTag = 20_050
-	// StoreTag carries a call about tiered storage, backups or mirrors in DescribeCluster, and the status of tiered
-	// partitions in DescribeLogDirs (package storetag). In Metadata, it holds the name of a read-only topic's mirror.
+	// StoreTag carries most private calls in DescribeCluster (package rpc), and the status of tiered partitions in
+	// DescribeLogDirs (package storetag). In Metadata, it holds the name of a read-only topic's mirror.
 	StoreTag = 20_080
 )
 
@@ -99,22 +100,16 @@ const (
 	// identity and its view of the quorum. Package probe defines the payload.
 	ControllerStateTag = 20_040
 
-	// RestoreTag is a tagged field of AllocateProducerIds, which only brokers may send. It turns the request into a
-	// step of a restore, and holds metadata records. The response has the same tag, which is empty.
-	RestoreTag = 20_090
-
-	// StoreViewTag is a tagged field of AllocateProducerIds, which only brokers may send. It turns the request into a
-	// report of the broker's object store, and holds a metadata.StoreView as JSON. The response has the same tag, which
-	// is empty.
+	// RestoreTag, StoreViewTag and MirrorTag are tagged fields of AllocateProducerIds. They carry the private calls
+	// metadata.RestoreStep, metadata.ReportStoreView and metadata.ChangeMirror.
+	RestoreTag   = 20_090
 	StoreViewTag = 20_091
+	MirrorTag    = 20_180
 
-	// MirrorTag is a tagged field of AllocateProducerIds, which only brokers may send. It turns the request into a
-	// change of a mirror (ADR 24), and holds a metadata.MirrorChange as JSON. In the response it holds the result.
-	MirrorTag = 20_180
-
-	// DisklessTag is a tagged field of DescribeCluster that carries a call about diskless topics, and its result. It
-	// requires the CLUSTER_ACTION permission. Package diskless defines the payloads.
+	// DisklessTag is a tagged field of DescribeCluster that carries a private call about diskless topics, and its
+	// result. Package diskless defines the payloads.
 	DisklessTag = 20_190
+
 	// UserTag is a tagged field of Envelope. It holds the user for whom a service has sent the forwarded request.
 	// Package usertag defines the payload.
 	UserTag = 20_110

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 )
 
@@ -53,7 +54,7 @@ func storeStatus(ctx context.Context, c *call) (any, error) {
 	switch {
 	case errors.Is(err, admin.ErrPartial):
 		return status, err
-	case err != nil && !errors.Is(err, storetag.ErrUnsupported):
+	case err != nil && !errors.Is(err, rpc.ErrUnsupported):
 		return nil, err
 	}
 	return status, nil // For Apache Kafka, the page says that no store is known.
@@ -85,7 +86,7 @@ func restorePointsResult(status storetag.BackupStatus, err error) (any, error) {
 
 func listTables(ctx context.Context, c *call) (any, error) {
 	tables, err := c.admin.ListTables(ctx)
-	if errors.Is(err, storetag.ErrUnsupported) && len(tables) == 0 {
+	if errors.Is(err, rpc.ErrUnsupported) && len(tables) == 0 {
 		return []admin.Table{}, nil
 	}
 	return listResult(tables, err)
@@ -96,7 +97,7 @@ func describeTable(ctx context.Context, c *call) (any, error) {
 	switch {
 	case err == nil, errors.Is(err, admin.ErrPartial):
 		return table, err
-	case errors.Is(err, admin.ErrNoTable), errors.Is(err, storetag.ErrUnsupported):
+	case errors.Is(err, admin.ErrNoTable), errors.Is(err, rpc.ErrUnsupported):
 		return struct{}{}, nil // The page then explains how to enable a table.
 	}
 	return nil, err

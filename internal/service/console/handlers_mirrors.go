@@ -6,7 +6,7 @@ import (
 
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
-	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 )
 
 const noMirrorsNotice notice = "This cluster does not support mirrors, because it runs Apache Kafka or an older " +
@@ -43,7 +43,7 @@ func newMirrorStatus(c *call, m mirrortag.Mirror) mirrorStatus {
 
 func listMirrors(ctx context.Context, c *call) (any, error) {
 	mirrors, err := c.admin.ListMirrors(ctx)
-	if errors.Is(err, storetag.ErrUnsupported) {
+	if errors.Is(err, rpc.ErrUnsupported) {
 		return noMirrorsNotice, nil
 	}
 	statuses := make([]mirrorStatus, len(mirrors))

@@ -14,6 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 	harness "moldau.dev/moldau/test/harness/moldau"
 )
@@ -95,12 +97,12 @@ func checkRackTraffic(ctx context.Context, t *testing.T, addr string) {
 
 // callStore calls a method of a broker with empty arguments.
 func callStore[Args, Result any](
-	ctx context.Context, t *testing.T, b *kgo.Broker, method storetag.Method[Args, Result],
+	ctx context.Context, t *testing.T, b *kgo.Broker, method rpc.Method[Args, Result],
 ) Result {
 	var args Args
-	response, err := b.Request(ctx, storetag.NewRequest(method, args))
+	response, err := b.Request(ctx, rpc.NewRequest(method, args))
 	check(t, err, "call "+method.Name)
-	result, err := storetag.ResultOf(method, response)
+	result, err := rpc.ResultOf(method, response)
 	check(t, err, "call "+method.Name)
 	return result
 }

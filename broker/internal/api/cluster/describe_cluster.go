@@ -11,29 +11,17 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/probe"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/kafka/extension"
-	"moldau.dev/moldau/internal/kafka/extension/nodetag"
-	"moldau.dev/moldau/internal/kafka/extension/storetag"
 )
 
 var endpointNames = map[int8]string{kafka.EndpointBroker: "BROKER", kafka.EndpointController: "CONTROLLER"}
 
 // DescribeCluster returns the brokers, or the controllers if the request arrived on a controller listener. Each node is
-// listed with its endpoint for the client's listener.
+// listed with its endpoint for the client's listener. If the request carries a private call, that call runs instead.
 func (h *Handlers) DescribeCluster(
 	ctx context.Context, rc *request.Context, req *kmsg.DescribeClusterRequest,
 ) (*kmsg.DescribeClusterResponse, error) {
-	if message := tagValue(&req.UnknownTags, extension.RelayTag); message != nil && h.HandleRelayed != nil {
-		return h.relay(ctx, rc, req, message)
-	}
-	if call := tagValue(&req.UnknownTags, extension.DisklessTag); call != nil && h.HandleDiskless != nil {
-		return h.callDiskless(ctx, rc, req, call)
-	}
-	if query, ok := nodetag.QueryOf(req); ok && h.Reports != nil {
-		return h.reportNode(ctx, rc, req, kafka.NodeID(query.Node))
-	}
-	if call, ok := storetag.CallOf(req); ok {
-		return h.callStore(ctx, rc, req, call)
+	if resp, err := h.dispatchCall(ctx, rc, req); resp != nil || err != nil {
+		return resp, err
 	}
 	expected := kafka.EndpointBroker
 	if rc.OnControllerListener {

@@ -1,9 +1,6 @@
 package cluster
 
 import (
-	"context"
-
-	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/kraft/probe"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/replica/scrub"
@@ -11,6 +8,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage/cleaner"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/historytag"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 )
 
@@ -33,10 +31,8 @@ type Handlers struct {
 	Logs     Logs
 	Cleaner  *cleaner.Cleaner
 	Scrubber *scrub.Scrubber
-	// StoreCalls holds the calls about tiered storage and backups that this node serves.
-	StoreCalls []StoreCall
-	// HandleDiskless, if not nil, responds to the payload of extension.DisklessTag.
-	HandleDiskless func(ctx context.Context, call []byte) ([]byte, error)
+	// Calls holds the private calls that this listener serves in DescribeCluster.
+	Calls []rpc.Handler
 	// TierStatus returns the status of a tiered partition that this broker leads. It is nil without a store.
 	TierStatus func(kafka.TopicPartition) (storetag.PartitionStatus, bool)
 	// AlterLogDir starts moving a replica of this broker to the log directory with the path dir.
@@ -48,10 +44,6 @@ type Handlers struct {
 	History History
 	// Writers returns the clients that have recently written to a topic. It is nil on a controller listener.
 	Writers func(topic string) []historytag.Writer
-	// Reports is nil on a node that has not opened its metadata log.
-	Reports NodeReports
 	// Services is nil on a controller listener, and on a broker without HTTP services.
 	Services Services
-	// HandleRelayed handles the message in a RelayRequest and returns the reply. It is nil on a controller listener.
-	HandleRelayed func(ctx context.Context, rc *request.Context, message []byte) ([]byte, error)
 }

@@ -17,7 +17,7 @@ import (
 	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
-	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 )
 
 // Service is the part of mirror.Service that serves calls.
@@ -53,35 +53,35 @@ type Handlers struct {
 }
 
 // Calls returns the calls of clients and of other brokers.
-func (h *Handlers) Calls() []cluster.StoreCall {
+func (h *Handlers) Calls() []rpc.Handler {
 	s := h.Mirrors
-	return []cluster.StoreCall{
+	return []rpc.Handler{
 		auditedCall(h, mirrortag.Put, s.Put, describePut),
 		auditedCall(h, mirrortag.Delete, s.Delete, describeSelection),
 		auditedCall(h, mirrortag.Freeze, s.Freeze, describeSelection),
 		auditedCall(h, mirrortag.Resume, s.Resume, describeResume),
-		cluster.HandleStoreCall(mirrortag.Describe, h.describe),
-		cluster.HandleStoreCall(mirrortag.Sync, h.sync),
-		cluster.HandleStoreCall(mirrortag.Uncopied, h.uncopied),
-		cluster.HandleStoreCall(mirrortag.Stop, h.stop),
-		cluster.HandleStoreCall(mirrortag.Report, h.report),
-		cluster.HandleStoreCall(mirrortag.Compare, h.compare),
-		cluster.BlockingStoreCall(mirrortag.ChangedProperties, s.ChangedProperties),
-		cluster.BlockingStoreCall(mirror.LocalStatus, s.LocalStatus),
-		cluster.BlockingStoreCall(mirror.LocalSync, s.LocalSync),
-		cluster.BlockingStoreCall(mirror.LocalCompare, s.LocalCompare),
-		cluster.BlockingStoreCall(mirror.ImportOffsets, s.ImportOffsets),
-		cluster.BlockingStoreCall(mirror.LocalGroups, s.LocalGroups),
-		cluster.BlockingStoreCall(mirror.LimitOffsets, s.LimitOffsets),
+		rpc.Handle(mirrortag.Describe, h.describe),
+		rpc.Handle(mirrortag.Sync, h.sync),
+		rpc.Handle(mirrortag.Uncopied, h.uncopied),
+		rpc.Handle(mirrortag.Stop, h.stop),
+		rpc.Handle(mirrortag.Report, h.report),
+		rpc.Handle(mirrortag.Compare, h.compare),
+		cluster.BlockingCall(mirrortag.ChangedProperties, s.ChangedProperties),
+		cluster.BlockingCall(mirror.LocalStatus, s.LocalStatus),
+		cluster.BlockingCall(mirror.LocalSync, s.LocalSync),
+		cluster.BlockingCall(mirror.LocalCompare, s.LocalCompare),
+		cluster.BlockingCall(mirror.ImportOffsets, s.ImportOffsets),
+		cluster.BlockingCall(mirror.LocalGroups, s.LocalGroups),
+		cluster.BlockingCall(mirror.LimitOffsets, s.LimitOffsets),
 	}
 }
 
 // auditedCall returns a call that writes one line to the audit trail for each result of details.
 func auditedCall[Args any](
-	h *Handlers, method storetag.Method[Args, struct{}], run func(context.Context, Args) (struct{}, error),
+	h *Handlers, method rpc.Method[Args, struct{}], run func(context.Context, Args) (struct{}, error),
 	details func(Args) []string,
-) cluster.StoreCall {
-	return cluster.HandleStoreCall(method, func(ctx context.Context, rc *request.Context, args Args) (struct{}, error) {
+) rpc.Handler {
+	return rpc.Handle(method, func(ctx context.Context, rc *request.Context, args Args) (struct{}, error) {
 		var err error
 		rc.Wait(func() { _, err = run(ctx, args) })
 		h.Audit(rc, method.Name, details(args), err)

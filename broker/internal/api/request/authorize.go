@@ -63,6 +63,9 @@ func (rc *Context) Authorize(op kmsg.ACLOperation, resources ...Resource) error 
 	return nil
 }
 
+// AuthorizeOnCluster is Authorize for the cluster resource. It implements rpc.Caller.
+func (rc *Context) AuthorizeOnCluster(op kmsg.ACLOperation) error { return rc.Authorize(op, Cluster) }
+
 // Allows reports whether the client may perform op on a resource. Use it instead of Authorize when a denial does not
 // fail the request.
 func (rc *Context) Allows(op kmsg.ACLOperation, resource Resource) bool {

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/api/request"
-	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 )
 
 // A Metadata request does not show that its client is a share consumer. A broker that receives a share request
@@ -32,9 +32,7 @@ const (
 )
 
 // ExemptCall tells a broker to give a client the real leaders.
-var ExemptCall = storetag.Method[ClientKey, struct{}]{
-	Name: "exemptFromRouting", Permission: kmsg.ACLOperationClusterAction,
-}
+var ExemptCall = rpc.Method[ClientKey, struct{}]{Name: "exemptFromRouting"}
 
 // ClientKey is a hash of a client's user, client.id and rack. It does not include the client's address, which can
 // differ between its connections. A collision only causes traffic between racks.
@@ -97,7 +95,7 @@ func (r *Router) announce(rc *request.Context, key ClientKey) (calls []chan stru
 			continue
 		}
 		done := make(chan struct{})
-		req := storetag.NewRequest(ExemptCall, key)
+		req := rpc.NewRequest(ExemptCall, key)
 		if r.announcer.Send(b.ID, req, func(kmsg.Response, error) { close(done) }) == nil {
 			calls = append(calls, done)
 		}

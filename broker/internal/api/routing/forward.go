@@ -11,7 +11,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
@@ -25,9 +25,7 @@ const (
 
 // ForwardCall makes a leader serve a request that a follower has authorized. Its result is the encoded response. As a
 // plain request, it would need ACLs on the topics for the brokers' own user.
-var ForwardCall = storetag.Method[Forwarded, []byte]{
-	Name: "forwardToLeader", Permission: kmsg.ACLOperationClusterAction,
-}
+var ForwardCall = rpc.Method[Forwarded, []byte]{Name: "forwardToLeader"}
 
 // Forwarded is an encoded request without its header.
 type Forwarded struct {
@@ -153,11 +151,10 @@ func (r *Router) forward(ctx context.Context, l lane, c caller, req kmsg.Request
 	if len(f.Body) > maxForwardedBytes {
 		return nil, kerr.MessageTooLarge
 	}
-	outer, err := r.leaders.do(ctx, l, c, storetag.NewRequest(ForwardCall, f))
-	if err != nil {
-		return nil, err
+	send := func(ctx context.Context, outer kmsg.Request) (kmsg.Response, error) {
+		return r.leaders.do(ctx, l, c, outer)
 	}
-	body, err := storetag.ResultOf(ForwardCall, outer)
+	body, err := rpc.Call(ctx, send, ForwardCall, f)
 	if err != nil {
 		return nil, err
 	}

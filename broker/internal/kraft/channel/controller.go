@@ -6,6 +6,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/kafka/extension/usertag"
 )
 
@@ -43,4 +45,15 @@ type Caller struct {
 	// HasClusterAction indicates that Principal has the permission of nodes and services, CLUSTER_ACTION. IsDirect
 	// indicates that the client has sent the request to a controller listener itself. An envelope carries neither.
 	HasClusterAction, IsDirect bool
+}
+
+// CallSender returns the Sender for a broker's private calls of package metadata. They travel in AllocateProducerIds,
+// so they wait during a controller failover, and fail with STALE_BROKER_EPOCH if the broker has been replaced.
+func CallSender(c Controller, broker kafka.NodeID, epoch kafka.BrokerEpoch) rpc.Sender {
+	return func(ctx context.Context, carrier kmsg.Request) (kmsg.Response, error) {
+		req := carrier.(*kmsg.AllocateProducerIDsRequest)
+		req.BrokerID = int32(broker)
+		req.BrokerEpoch = int64(epoch)
+		return c.AllocateProducerIDs(ctx, req)
+	}
 }

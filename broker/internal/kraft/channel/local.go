@@ -16,7 +16,6 @@ import (
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
-	"moldau.dev/moldau/internal/kafka/extension/operations"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
@@ -78,9 +77,6 @@ func (l *Local) Forward(ctx context.Context, caller Caller, req kmsg.Request) (k
 
 // adminOperation returns the controller operation for an admin request, or false if there is none.
 func adminOperation(caller Caller, req kmsg.Request) (quorum.Operation, bool) {
-	if call, ok := operations.CallOf(req); ok {
-		return callOperation(call), true
-	}
 	switch req := req.(type) {
 	case *kmsg.CreateTopicsRequest:
 		return bind((*controller.Core).CreateTopics, req), true

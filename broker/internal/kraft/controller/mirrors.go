@@ -15,7 +15,6 @@ import (
 	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/acl"
-	"moldau.dev/moldau/internal/kafka/extension"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
@@ -30,7 +29,7 @@ const (
 )
 
 // changeMirror applies a broker's change of a mirror atomically (ADR 24). Each topic has its own error.
-func (c *Core) changeMirror(now time.Time, req *kmsg.AllocateProducerIDsRequest, change *metadata.MirrorChange) Result {
+func (c *Core) changeMirror(now time.Time, change metadata.MirrorChange) Result {
 	result := metadata.MirrorResult{Errors: map[string]metadata.MirrorError{}}
 	var records []metadata.Record
 	next := c
@@ -41,7 +40,7 @@ func (c *Core) changeMirror(now time.Time, req *kmsg.AllocateProducerIDsRequest,
 			records, next = append(records, more...), next.withRecords(more...)
 		}
 	}
-	more, err := c.changeMirrorDefinition(now, change)
+	more, err := c.changeMirrorDefinition(now, &change)
 	collect("", more, err)
 	if change.ACLs != nil {
 		result.ACLChanges = c.describeACLChanges(more)
@@ -53,9 +52,7 @@ func (c *Core) changeMirror(now time.Time, req *kmsg.AllocateProducerIDsRequest,
 		}
 	}
 	result.Offset = c.nextOffset + kafka.Offset(len(records)) - 1
-	resp := req.ResponseKind().(*kmsg.AllocateProducerIDsResponse)
-	extension.PutJSON(&resp.UnknownTags, extension.MirrorTag, result)
-	return Result{Records: records, Response: resp, Atomic: true}
+	return Result{Records: records, Response: result, Atomic: true}
 }
 
 // changeMirrorDefinition returns the records for all of a change except its topics.

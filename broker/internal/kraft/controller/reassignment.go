@@ -15,8 +15,11 @@ import (
 
 // AlterPartitionReassignments starts, changes and cancels reassignments of partitions to other brokers (KIP-455). The
 // new replicas are added first, and the old ones are removed once the new ones are in sync. Each partition has its own
-// error in the response.
-func (c *Core) AlterPartitionReassignments(_ time.Time, req *kmsg.AlterPartitionAssignmentsRequest) Result {
+// error in the response. If the request carries a private call, that call runs instead.
+func (c *Core) AlterPartitionReassignments(now time.Time, req *kmsg.AlterPartitionAssignmentsRequest) Result {
+	if result, isCall := c.dispatchCall(now, kafka.NoNode, req); isCall {
+		return result
+	}
 	resp := kmsg.NewPtrAlterPartitionAssignmentsResponse()
 	resp.Version = req.Version
 	if len(req.Topics) == 0 {
@@ -143,8 +146,11 @@ func (c *Core) cancelReassignment(topic *metadata.Topic, p *partitionChange) err
 }
 
 // ListPartitionReassignments lists the reassignments in progress, for all topics or for the requested ones. It produces
-// no records.
-func (c *Core) ListPartitionReassignments(_ time.Time, req *kmsg.ListPartitionReassignmentsRequest) Result {
+// no records. If the request carries a private call, that call runs instead.
+func (c *Core) ListPartitionReassignments(now time.Time, req *kmsg.ListPartitionReassignmentsRequest) Result {
+	if result, isCall := c.dispatchCall(now, kafka.NoNode, req); isCall {
+		return result
+	}
 	resp := kmsg.NewPtrListPartitionReassignmentsResponse()
 	resp.Version = req.Version
 	if req.Topics == nil {

@@ -7,41 +7,27 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/acl"
-	"moldau.dev/moldau/internal/kafka/extension"
 )
-
-// restoreStepOf returns the encoded metadata records that a broker wants to import, if the request has any.
-func restoreStepOf(req *kmsg.AllocateProducerIDsRequest) (step []byte, ok bool) {
-	req.UnknownTags.Each(func(tag uint32, value []byte) {
-		if tag == extension.RestoreTag {
-			step, ok = value, true
-		}
-	})
-	return step, ok
-}
 
 // restore advances a restore by one stage. The first record of step is the new metadata.Restore, and the others are
 // imported atomically with it. A step that has already been taken changes nothing, so brokers can repeat it.
 //
 // Only a cluster without topics of its own can begin a restore, and a complete restore accepts no more records.
-func (c *Core) restore(req *kmsg.AllocateProducerIDsRequest, step []byte) Result {
+func (c *Core) restore(step []byte) Result {
 	records, err := metadata.DecodeAll(step)
 	if err != nil || len(records) == 0 {
 		return reject(kerr.InvalidRequest, "The step of the restore is malformed: %v.", err)
 	}
-	resp := req.ResponseKind().(*kmsg.AllocateProducerIDsResponse)
-	resp.UnknownTags.Set(extension.RestoreTag, nil)
 	current, next := c.image.Restore(), c.withRecords(records[0]).image.Restore()
 	switch {
 	case current.Stage != 0 && next.Point != current.Point:
 		return reject(kerr.InvalidRequest, "The cluster is restored from the point %s.", current.Point)
 	case current.Stage != 0 && next.Stage <= current.Stage:
-		return Result{Response: resp}
+		return Result{}
 	case next.Stage != current.Stage+1 || next.Stage > metadata.RestoreComplete:
 		return reject(kerr.InvalidRequest, "Stage %d of a restore cannot follow stage %d.", next.Stage, current.Stage)
 	case len(c.image.UnfencedBrokers()) == 0:
@@ -56,7 +42,7 @@ func (c *Core) restore(req *kmsg.AllocateProducerIDsRequest, step []byte) Result
 		return reject(kerr.InvalidRequest, "The metadata cannot be restored: %v.", err)
 	}
 	c.log.Info("The restore has advanced", "point", next.Point, "stage", int(next.Stage), "records", len(imported))
-	return Result{Records: append(c.withMinISRChanges(imported), next.Record()), Response: resp, Atomic: true}
+	return Result{Records: append(c.withMinISRChanges(imported), next.Record()), Atomic: true}
 }
 
 // importRecords adapts the records of another cluster to this one, and checks that they can be replayed.

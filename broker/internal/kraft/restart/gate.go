@@ -16,6 +16,7 @@ import (
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/operations"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 )
 
 const (
@@ -77,7 +78,7 @@ func (g *Gate) Wait(ctx context.Context) {
 				g.Logger.Info("Waiting until it is safe to stop", "reason", obstacles,
 					"remaining", (g.Timeout - time.Since(began)).Round(time.Second).String())
 			}
-		case errors.Is(err, operations.ErrUnsupported):
+		case errors.Is(err, rpc.ErrUnsupported):
 			g.logUnchecked(err, "moldau.shutdown.wait.ms needs controllers that run Moldau 0.2 or later")
 			return
 		case errors.Is(err, kerr.ClusterAuthorizationFailed):
@@ -100,12 +101,10 @@ func (g *Gate) ask(ctx context.Context) (operations.StopDecision, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	args := operations.MayStopArgs{NodeID: int32(g.NodeID), Terminating: true}
-	req := operations.MayStop.NewRequest(args, int32(requestTimeout.Milliseconds()))
-	resp, err := g.Forward(ctx, channel.Caller{}, req)
-	if err != nil {
-		return operations.StopDecision{}, err
+	forward := func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+		return g.Forward(ctx, channel.Caller{}, req)
 	}
-	return operations.MayStop.ResultOf(resp)
+	return rpc.Call(ctx, rpc.WithTimeout(forward, int32(requestTimeout.Milliseconds())), operations.MayStop, args)
 }
 
 func (g *Gate) admitted(d operations.StopDecision, waited time.Duration) {

@@ -12,6 +12,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/kafka/extension"
 	"moldau.dev/moldau/internal/kafka/extension/operations"
 )
 
@@ -57,8 +58,11 @@ func TestGateWaitsForAdmission(t *testing.T) {
 					if err, ok := result.(error); ok {
 						return nil, err
 					}
-					call, _ := operations.CallOf(req)
-					return call.Response(result), nil
+					resp := req.ResponseKind().(*kmsg.AlterPartitionAssignmentsResponse)
+					if result != nil {
+						extension.PutJSON(&resp.UnknownTags, extension.OperationTag, result)
+					}
+					return resp, nil
 				}
 				g.Wait(t.Context())
 				if waited := time.Since(began); waited != test.waits || !strings.Contains(log.String(), test.logs) {

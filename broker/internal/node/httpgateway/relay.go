@@ -8,14 +8,13 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"moldau.dev/moldau/broker/internal/api/cluster"
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/network/peer"
 	"moldau.dev/moldau/internal/base/fair"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/service"
 )
 
@@ -61,7 +60,7 @@ func (r *relay) send(ctx context.Context, to int32, message []byte) ([]byte, err
 	default:
 		client = peer.New(r.options)
 	}
-	resp, err := client.Do(ctx, kafka.NodeID(to), cluster.RelayRequest(message))
+	resp, err := client.Do(ctx, kafka.NodeID(to), rpc.NewRequest(cluster.Relay, message))
 	if err != nil {
 		client.Close()
 		return nil, err
@@ -71,7 +70,11 @@ func (r *relay) send(ctx context.Context, to int32, message []byte) ([]byte, err
 	default:
 		client.Close()
 	}
-	return cluster.RelayReply(resp.(*kmsg.DescribeClusterResponse))
+	reply, err := rpc.ResultOf(cluster.Relay, resp)
+	if errors.Is(err, rpc.ErrUnsupported) {
+		return nil, errors.New("the broker has no HTTP services; it may be running Apache Kafka")
+	}
+	return reply, err
 }
 
 // HandleRelayed responds to a message from another broker's gateway. The message is a query about an address token

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/network/peer"
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
@@ -149,7 +150,7 @@ func (a *attempt) step(ctx context.Context, step step) ([]StepResult, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	args := StepArgs{Step: step, Point: a.point, Attempt: a.number, MetadataOffset: a.before.Offset()}
-	return callAll(ctx, a.service, a.before.UnfencedBrokers(), Step, args, a.service.TakeStep)
+	return resultsOf(peer.CallEach(ctx, a.service.brokers, a.before.UnfencedBrokers(), Step, args, a.service.TakeStep))
 }
 
 // upload waits until all brokers have written their parts, and returns these.

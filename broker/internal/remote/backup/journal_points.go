@@ -8,12 +8,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
+	"moldau.dev/moldau/broker/internal/network/peer"
 	"moldau.dev/moldau/broker/internal/remote/backup/journal"
 	"moldau.dev/moldau/internal/base/pause"
-	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/kafka/record"
 	"moldau.dev/moldau/internal/objstore"
 	"moldau.dev/moldau/internal/objstore/restorepoint"
@@ -31,7 +31,7 @@ const overduePointIntervals = 200
 
 // RequestPoint asks the responsible broker for a restore point that is newer than the one with the given ID, which is
 // empty if there is none. The broker may ignore the request, so the caller must repeat it.
-var RequestPoint = storetag.Method[string, struct{}]{Name: "backup-request", Permission: kmsg.ACLOperationClusterAction}
+var RequestPoint = rpc.Method[string, struct{}]{Name: "backup-request"}
 
 // pointBases holds the diskless partitions of a restore point that this cluster's journal continues.
 type pointBases struct {
@@ -101,7 +101,7 @@ func (s *Service) requestPointIfNeeded(ctx context.Context, waits *pointWaits) e
 	}
 	ctx, cancel = context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	_, err = callAll(ctx, s, brokers[:1], RequestPoint, point.id, s.RequestPoint)
+	_, err = resultsOf(peer.CallEach(ctx, s.brokers, brokers[:1], RequestPoint, point.id, s.RequestPoint))
 	return errors.Join(err, s.opts.Catalog.Refresh(ctx))
 }
 

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
 	"moldau.dev/moldau/broker/internal/coordinator/group"
@@ -17,7 +16,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
@@ -33,11 +32,9 @@ const (
 // These methods are idempotent, and are accepted only in the last stage of a restore.
 var (
 	// FindShort returns the partitions that a broker leads and that lack records of the point.
-	FindShort = storetag.Method[LoadArgs, []ShortPartition]{
-		Name: "restore-find-short", Permission: kmsg.ACLOperationClusterAction,
-	}
+	FindShort = rpc.Method[LoadArgs, []ShortPartition]{Name: "restore-find-short"}
 	// Load makes a broker import the schemas and the group offsets of the partitions that it leads.
-	Load = storetag.Method[LoadArgs, struct{}]{Name: "restore-load", Permission: kmsg.ACLOperationClusterAction}
+	Load = rpc.Method[LoadArgs, struct{}]{Name: "restore-load"}
 )
 
 // LoadArgs are the arguments of FindShort and Load.

@@ -10,16 +10,17 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/semaphore"
 
+	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/network/peer"
 	"moldau.dev/moldau/broker/internal/remote/tiering"
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
-	"moldau.dev/moldau/internal/kafka/extension"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 	"moldau.dev/moldau/internal/objstore/restorepoint"
 )
@@ -399,7 +400,8 @@ func (r restorer) loadEverywhere(ctx context.Context, c *content) error {
 	if args.Short, err = r.findShort(ctx, before, args); err != nil {
 		return err
 	}
-	if _, err := callAll(ctx, r.service, before.UnfencedBrokers(), Load, args, r.service.Load); err != nil {
+	replies := peer.CallEach(ctx, r.service.brokers, before.UnfencedBrokers(), Load, args, r.service.Load)
+	if _, err := resultsOf(replies); err != nil {
 		return err
 	}
 	return r.checkLeaders(ctx, before, nil)
@@ -417,7 +419,8 @@ func (r restorer) checkLeaders(ctx context.Context, before *metadata.Image, topi
 // findShort returns the partitions that lack records of the point. Without moldau.restore.skip.damaged, it returns an
 // error if there are any.
 func (r restorer) findShort(ctx context.Context, before *metadata.Image, args LoadArgs) ([]ShortPartition, error) {
-	results, err := callAll(ctx, r.service, before.UnfencedBrokers(), FindShort, args, r.service.FindShort)
+	replies := peer.CallEach(ctx, r.service.brokers, before.UnfencedBrokers(), FindShort, args, r.service.FindShort)
+	results, err := resultsOf(replies)
 	if err != nil {
 		return nil, err
 	}
@@ -453,19 +456,20 @@ func checkRecovered(image *metadata.Image) error {
 
 // commit makes the controller enter the next stage and import the records, and waits until this broker has seen that.
 func (r restorer) commit(ctx context.Context, next metadata.Restore, records []metadata.Record) error {
-	var tags kmsg.Tags
-	tags.Set(extension.RestoreTag, metadata.EncodeAll(slices.Insert(records, 0, metadata.Record(next.Record()))))
-	resp, err := r.service.allocateProducerIDs(ctx, tags)
+	opts := &r.service.opts
+	step := metadata.EncodeAll(slices.Insert(records, 0, metadata.Record(next.Record())))
+	send := channel.CallSender(opts.Controller, opts.NodeID, opts.BrokerEpoch())
+	_, err := rpc.Call(ctx, send, metadata.RestoreStep, step)
 	switch {
 	case errors.Is(err, kerr.InvalidRequest):
 		return permanentError{fmt.Errorf("the active controller has rejected the restore; see its log: %w", err)}
-	case err != nil:
-		return err
-	case resp.UnknownTags.Len() == 0:
+	case errors.Is(err, rpc.ErrUnsupported):
 		return permanentError{errors.New("the active controller does not support restores: run the same version of " +
 			"Moldau on all nodes")}
+	case err != nil:
+		return err
 	}
-	_, err = r.service.opts.Metadata.Await(ctx, func(image *metadata.Image) bool {
+	_, err = opts.Metadata.Await(ctx, func(image *metadata.Image) bool {
 		return image.Restore().Stage >= next.Stage
 	})
 	return err

@@ -76,7 +76,7 @@ type Options struct {
 // Service runs the backups and the restore on one broker. It is safe for concurrent use, and Run must be running.
 type Service struct {
 	opts    Options
-	brokers *peer.Client
+	brokers *peer.Pool
 	// wake tells Run that a backup was requested or that the settings have changed. It has capacity 1.
 	wake chan struct{}
 
@@ -101,7 +101,7 @@ func New(opts Options) *Service {
 	opts.Brokers.ClientID = fmt.Sprintf("broker-%d-backup", opts.NodeID)
 	opts.Brokers.RequestTimeout = loadTimeout // The contexts of the other calls end earlier.
 	return &Service{
-		opts: opts, brokers: peer.New(opts.Brokers), wake: make(chan struct{}, 1),
+		opts: opts, brokers: peer.NewPool(opts.NodeID, opts.Brokers), wake: make(chan struct{}, 1),
 		participant: participant{turn: semaphore.NewWeighted(1)},
 		restoring: restoreState{
 			loading: semaphore.NewWeighted(1), reading: semaphore.NewWeighted(1), replays: newReplayQueue(),

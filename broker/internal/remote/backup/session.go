@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/semaphore"
 
 	"moldau.dev/moldau/broker/internal/coordinator/group"
@@ -19,7 +18,7 @@ import (
 	"moldau.dev/moldau/broker/internal/remote/tiering"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/kafka/record"
 	"moldau.dev/moldau/internal/objstore/restorepoint"
 )
@@ -53,7 +52,7 @@ const (
 )
 
 // Step makes a broker take one step of a backup.
-var Step = storetag.Method[StepArgs, StepResult]{Name: "backup-step", Permission: kmsg.ACLOperationClusterAction}
+var Step = rpc.Method[StepArgs, StepResult]{Name: "backup-step"}
 
 // StepArgs are the arguments of Step.
 type StepArgs struct {

@@ -17,7 +17,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/broker/internal/storage/segment"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/kafka/extension"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/kafka/protocol"
 	"moldau.dev/moldau/internal/kafka/record"
 )
@@ -48,6 +48,9 @@ func newPeers(o Options) (all peers) {
 	return all
 }
 
+// Call carries all calls about diskless topics. Its argument is an encoded message, and its result an encoded reply.
+var Call = rpc.Method[rpc.Raw, rpc.Raw]{Name: "diskless"}
+
 // These are the values of message.method. They must never change.
 const (
 	methodAppend int8 = iota
@@ -58,7 +61,7 @@ const (
 	methodReferences
 )
 
-// message is the payload of extension.DisklessTag in a request. It is binary, because it crosses zones for each batch.
+// message is the argument of Call. It is binary, because it crosses zones for each batch.
 type message struct {
 	method        int8
 	appends       []appendArgs
@@ -73,7 +76,7 @@ type message struct {
 	from      kafka.Offset
 }
 
-// reply is the payload of extension.DisklessTag in a response.
+// reply is the result of Call.
 type reply struct {
 	results    []result
 	data       []byte
@@ -113,7 +116,7 @@ type result struct {
 	err   error
 }
 
-// Handle responds to the payload of extension.DisklessTag. The caller must have authorized the sender as a broker.
+// Handle implements Call. The caller must have authorized the sender as a broker.
 func (s *Service) Handle(ctx context.Context, payload []byte) (_ []byte, err error) {
 	var m message
 	var r reply
@@ -152,11 +155,9 @@ func (s *Service) askForRange(ctx context.Context, holder kafka.NodeID, q object
 }
 
 func (m *message) request() kmsg.Request {
-	req, c := kmsg.NewPtrDescribeClusterRequest(), flex.Encoder(nil)
-	req.Version = req.MaxVersion()
+	c := flex.Encoder(nil)
 	m.code(&c)
-	req.UnknownTags.Set(extension.DisklessTag, c.Buffer())
-	return req
+	return rpc.NewRequest(Call, c.Buffer())
 }
 
 // replyOf decodes the result of a request from message.request. The reply shares no memory with the response.
@@ -164,19 +165,15 @@ func replyOf(response kmsg.Response, err error) (r reply, _ error) {
 	if err != nil {
 		return r, err
 	}
-	resp := response.(*kmsg.DescribeClusterResponse)
-	if err := kafka.ResponseError(resp.ErrorCode, resp.ErrorMessage); err != nil {
+	payload, err := rpc.ResultOf(Call, response)
+	if errors.Is(err, rpc.ErrUnsupported) {
+		return r, errors.New("the broker does not support diskless topics")
+	} else if err != nil {
 		return r, err
 	}
-	err = errors.New("the broker does not support diskless topics")
-	resp.UnknownTags.Each(func(tag uint32, payload []byte) {
-		if tag == extension.DisklessTag {
-			c := flex.Decoder(payload)
-			r.code(&c)
-			err = c.Err()
-		}
-	})
-	return r, err
+	c := flex.Decoder(payload)
+	r.code(&c)
+	return r, c.Err()
 }
 
 // code encodes or decodes the message. The numbers are lower bounds for the sizes of the array elements.

@@ -23,7 +23,9 @@ import (
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/extension"
 	"moldau.dev/moldau/internal/kafka/extension/operations"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/kafka/protocol"
 )
 
@@ -244,8 +246,8 @@ func TestAuditLinesDescribeAdminChanges(t *testing.T) {
 			Topics:  []kmsg.DeleteShareGroupOffsetsRequestTopic{{Topic: "t"}},
 		},
 		"partition t-2: ABORT the transaction of producer 7": markers,
-		"decommission node 3": operations.AlterDecommissions.NewRequest(
-			operations.DecommissionRequest{Start: []int32{3}}, 1000),
+		"decommission node 3": rpc.NewRequest(operations.AlterDecommissions,
+			operations.DecommissionRequest{Start: []int32{3}}),
 	} {
 		w.serve(req, kerr.ClusterAuthorizationFailed)
 		w.serve(req, kerr.RequestTimedOut)
@@ -256,7 +258,7 @@ func TestAuditLinesDescribeAdminChanges(t *testing.T) {
 		return protocol.ErrorResponse(markers, nil)
 	})(t.Context(), &request.Context{ClientID: "broker-1-txn-marker-sender"}, markers)
 	dryRun := operations.DecommissionRequest{Start: []int32{3}, DryRun: true}
-	w.serve(operations.AlterDecommissions.NewRequest(dryRun, 1000), nil)
+	w.serve(rpc.NewRequest(operations.AlterDecommissions, dryRun), nil)
 	w.File.Flush(t.Context(), w.file)
 	w.want()
 }
@@ -264,26 +266,27 @@ func TestAuditLinesDescribeAdminChanges(t *testing.T) {
 func TestCallsAreAuditedOnlyWithTheirEffects(t *testing.T) {
 	w := newFixture(t)
 	serve := func(req kmsg.Request, result any) {
-		call, _ := operations.CallOf(req)
+		resp := req.ResponseKind().(*kmsg.AlterPartitionAssignmentsResponse)
+		extension.PutJSON(&resp.UnknownTags, extension.OperationTag, result)
 		w.RecordChanges(func(context.Context, *request.Context, kmsg.Request) kmsg.Response {
-			return call.Response(result)
+			return resp
 		})(t.Context(), &request.Context{Key: req.Key()}, req)
 	}
 	guess := operations.PasswordGuess{User: "a", StoredKey: []byte("secret")}
-	serve(operations.CheckPassword.NewRequest(guess, 1000), operations.PasswordVerdict{Matches: true})
+	serve(rpc.NewRequest(operations.CheckPassword, guess), operations.PasswordVerdict{Matches: true})
 
 	allowed, refused := operations.StopDecision{MayStop: true}, operations.StopDecision{}
-	serve(operations.MayStop.NewRequest(operations.MayStopArgs{NodeID: 1}, 1000), allowed)
-	serve(operations.MayStop.NewRequest(operations.MayStopArgs{NodeID: 2}, 1000), refused)
-	serve(operations.MayStop.NewRequest(operations.MayStopArgs{NodeID: 3, DryRun: true}, 1000), allowed)
+	serve(rpc.NewRequest(operations.MayStop, operations.MayStopArgs{NodeID: 1}), allowed)
+	serve(rpc.NewRequest(operations.MayStop, operations.MayStopArgs{NodeID: 2}), refused)
+	serve(rpc.NewRequest(operations.MayStop, operations.MayStopArgs{NodeID: 3, DryRun: true}), allowed)
 
 	keep := operations.DecommissionRequest{Keep: []operations.NodeRange{{First: 0, Last: 3}}}
-	serve(operations.AlterDecommissions.NewRequest(keep, 1000), operations.DecommissionChanges{})
-	serve(operations.AlterDecommissions.NewRequest(keep, 1000),
+	serve(rpc.NewRequest(operations.AlterDecommissions, keep), operations.DecommissionChanges{})
+	serve(rpc.NewRequest(operations.AlterDecommissions, keep),
 		operations.DecommissionChanges{Started: []int32{4}, Canceled: []int32{3}})
 	// The repeated ID must not push the last one out of a line of limited length.
 	padded := operations.DecommissionRequest{Start: append(slices.Repeat([]int32{4}, maxText), 5)}
-	serve(operations.AlterDecommissions.NewRequest(padded, 1000), operations.DecommissionChanges{Started: []int32{5}})
+	serve(rpc.NewRequest(operations.AlterDecommissions, padded), operations.DecommissionChanges{Started: []int32{5}})
 
 	w.File.Flush(t.Context(), w.file)
 	w.want("change allow node 1 to stop 0", "change decommission node 4 0",

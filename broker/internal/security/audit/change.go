@@ -3,7 +3,6 @@ package audit
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"strconv"
@@ -19,6 +18,7 @@ import (
 	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/extension/operations"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/kafka/protocol"
 	"moldau.dev/moldau/internal/security/scram"
 )
@@ -312,9 +312,7 @@ func (c changeRecorder) recordCluster(req kmsg.Request, resp kmsg.Response) {
 			}
 		}
 	case *kmsg.AlterPartitionAssignmentsResponse:
-		if call, ok := operations.CallOf(req); ok {
-			c.recordCall(call, resp)
-		}
+		c.recordCall(req, resp)
 		for _, t := range resp.Topics {
 			for _, p := range t.Partitions {
 				c(p.ErrorCode, "partition %s-%d", t.Topic, p.Partition)
@@ -342,20 +340,15 @@ func (c changeRecorder) recordCluster(req kmsg.Request, resp kmsg.Response) {
 	}
 }
 
-// recordCall records one of Moldau's own calls to the controller. The calls that are not listed here change nothing.
-// Their arguments must not be recorded, because those of CheckPassword are derived from a password.
-func (c changeRecorder) recordCall(call operations.Call, resp *kmsg.AlterPartitionAssignmentsResponse) {
-	switch call.Method {
-	case operations.AlterDecommissions.Name:
-		var req operations.DecommissionRequest
-		if json.Unmarshal(call.Args, &req) == nil && !req.DryRun {
-			c.recordDecommissions(req, resp)
-		}
-	case operations.MayStop.Name:
-		var args operations.MayStopArgs
+// recordCall records the private call in req, if there is one. The calls that are not listed here change nothing. Their
+// arguments must not be recorded, because those of CheckPassword are derived from a password.
+func (c changeRecorder) recordCall(req kmsg.Request, resp *kmsg.AlterPartitionAssignmentsResponse) {
+	if args, ok := rpc.ArgsOf(operations.AlterDecommissions, req); ok && !args.DryRun {
+		c.recordDecommissions(args, resp)
+	}
+	if args, ok := rpc.ArgsOf(operations.MayStop, req); ok && !args.DryRun {
 		// Do not record refusals, because a node that waits to stop asks several times per second.
-		decision, err := operations.MayStop.ResultOf(resp)
-		if json.Unmarshal(call.Args, &args) == nil && !args.DryRun && (decision.MayStop || err != nil) {
+		if decision, err := rpc.ResultOf(operations.MayStop, resp); decision.MayStop || err != nil {
 			c(resp.ErrorCode, "allow node %d to stop", args.NodeID)
 		}
 	}
@@ -365,7 +358,7 @@ func (c changeRecorder) recordCall(call operations.Call, resp *kmsg.AlterPartiti
 func (c changeRecorder) recordDecommissions(
 	req operations.DecommissionRequest, resp *kmsg.AlterPartitionAssignmentsResponse,
 ) {
-	if changes, err := operations.AlterDecommissions.ResultOf(resp); err == nil {
+	if changes, err := rpc.ResultOf(operations.AlterDecommissions, resp); err == nil {
 		req = operations.DecommissionRequest{Start: changes.Started, Cancel: changes.Canceled}
 	}
 	for _, id := range req.Start {

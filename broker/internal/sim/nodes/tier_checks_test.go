@@ -19,6 +19,7 @@ import (
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 	"moldau.dev/moldau/internal/kafka/record"
 	"moldau.dev/moldau/internal/objstore/restorepoint"
@@ -319,13 +320,13 @@ func (c *cluster) runStoreCheck(orphans int) error {
 }
 
 func callBroker[Args, Result any](
-	c *cluster, m *machine, method storetag.Method[Args, Result], args Args,
+	c *cluster, m *machine, method rpc.Method[Args, Result], args Args,
 ) (result Result, err error) {
 	ctx, cancel := context.WithTimeout(c.ctx, 2*sessionTimeout)
 	defer cancel()
-	resp, err := c.operator.SeedBrokers()[slices.Index(c.brokers, m)].Request(ctx, storetag.NewRequest(method, args))
+	resp, err := c.operator.SeedBrokers()[slices.Index(c.brokers, m)].Request(ctx, rpc.NewRequest(method, args))
 	if err != nil {
 		return result, err
 	}
-	return storetag.ResultOf(method, resp)
+	return rpc.ResultOf(method, resp)
 }

@@ -1,20 +1,20 @@
-// Package delaytag defines the calls with which clients ask a broker about delay topics (ADR 26). They travel like
-// those of package storetag.
+// Package delaytag defines the private calls with which clients ask a broker about delay topics (ADR 26).
+// rpc.Table has their permissions.
 package delaytag
 
 import (
 	"time"
 
-	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 )
 
 // Status returns the partitions of delay topics that the broker leads. It omits topics that the caller may not
 // describe.
-var Status = storetag.Method[struct{}, []PartitionStatus]{Name: "delay.status"}
+var Status = rpc.Method[struct{}, []PartitionStatus]{Name: "delay.status"}
 
 // Topics returns the delay topics in the broker's metadata, including those without a leader. It omits a topic if the
 // caller may describe neither it nor its target.
-var Topics = storetag.Method[struct{}, []Topic]{Name: "delay.topics"}
+var Topics = rpc.Method[struct{}, []Topic]{Name: "delay.topics"}
 
 // Hidden replaces the name of a topic.
 const Hidden = "[hidden]"
@@ -53,7 +53,7 @@ type PartitionStatus struct {
 // List returns a page of a partition's waiting records, ordered by due time and offset. The result includes every
 // write that was acknowledged with acks=all before the call. The caller needs READ on the delay topic. A broker that
 // is not the leader returns NOT_LEADER_OR_FOLLOWER, and one that cannot catch up in time returns REQUEST_TIMED_OUT.
-var List = storetag.Method[ListArgs, Page]{Name: "delay.list"}
+var List = rpc.Method[ListArgs, Page]{Name: "delay.list"}
 
 // ListArgs selects waiting records.
 type ListArgs struct {

@@ -1,53 +1,51 @@
 // Package mirrortag defines the calls with which clients manage mirrors (ADR 24). A mirror copies topics from another
 // cluster and keeps their offsets. The behavior follows KIP-1279, whose wire format Kafka has not released yet.
 //
-// The calls are sent like those of package storetag, to any broker of the cluster that receives the records. A call
-// that changes a mirror returns when that broker has applied the change. An unknown mirror is RESOURCE_NOT_FOUND. A
-// call that fails with a retriable error (kerr.IsRetriable) can be repeated.
+// These private calls (see rpc.Table) are sent to any broker of the cluster that receives the records. A call that
+// changes a mirror returns when that broker has applied the change. An unknown mirror is RESOURCE_NOT_FOUND. A call
+// that fails with a retriable error (kerr.IsRetriable) can be repeated.
 //
 // A permission "on the mirror" is granted by an ACL on the cluster, or by one on acl.MirrorName of the mirror.
 package mirrortag
 
 import (
-	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"moldau.dev/moldau/internal/kafka/extension/storetag"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 )
 
 var (
 	// Put creates a mirror or replaces its Spec, after it has connected to the source. A property whose value is Hidden
 	// keeps its stored value, provided that no other property changes.
-	Put = storetag.Method[PutArgs, struct{}]{Name: "mirror-put", Permission: kmsg.ACLOperationAlter}
+	Put = rpc.Method[PutArgs, struct{}]{Name: "mirror-put"}
 	// ChangedProperties returns the sorted keys of Spec.Source whose values are neither Hidden nor those that are
 	// stored for Spec.Name. It lets 'moldau apply' find a rotated password, and does not contact the source.
-	ChangedProperties = storetag.Method[Spec, []string]{Name: "mirror-changed", Permission: kmsg.ACLOperationAlter}
+	ChangedProperties = rpc.Method[Spec, []string]{Name: "mirror-changed"}
 	// Delete deletes a mirror and keeps its topics. It fails while one of them is read-only.
-	Delete = storetag.Method[Selection, struct{}]{Name: "mirror-delete", Permission: kmsg.ACLOperationAlter}
+	Delete = rpc.Method[Selection, struct{}]{Name: "mirror-delete"}
 	// Describe returns the mirrors on which the caller has the permission DESCRIBE, sorted by name. It leaves out the
 	// topics and groups that the caller may not describe. It does not contact the source.
-	Describe = storetag.Method[DescribeArgs, []Mirror]{Name: "mirror-describe"}
+	Describe = rpc.Method[DescribeArgs, []Mirror]{Name: "mirror-describe"}
 	// Sync copies the topics, settings, ACLs and group offsets now, and reports whether a promotion would lose
 	// anything. It takes from one to about ten seconds, and needs the permission ALTER on the mirror.
-	Sync = storetag.Method[Selection, Readiness]{Name: "mirror-sync"}
+	Sync = rpc.Method[Selection, Readiness]{Name: "mirror-sync"}
 	// Uncopied returns a Problem for each topic that the mirror selects in the source's current list, and that lacks
 	// its copy or a partition here. It changes nothing, and needs the permission ALTER on the mirror.
-	Uncopied = storetag.Method[Selection, []Problem]{Name: "mirror-uncopied"}
+	Uncopied = rpc.Method[Selection, []Problem]{Name: "mirror-uncopied"}
 	// Stop ends the mirroring of topics without contacting the source. The topics are Stopping when it returns, and the
 	// brokers make them Stopped. If no topic is selected, the mirror also stops adding topics. Stop needs the
 	// permission ALTER on the mirror.
-	Stop = storetag.Method[StopArgs, struct{}]{Name: "mirror-stop"}
+	Stop = rpc.Method[StopArgs, struct{}]{Name: "mirror-stop"}
 	// Report returns the Outcome of each Stopped topic, and for any other topic the Outcome that Stop would have now.
 	// The permissions are those of Describe.
-	Report = storetag.Method[Selection, []Outcome]{Name: "mirror-report"}
+	Report = rpc.Method[Selection, []Outcome]{Name: "mirror-report"}
 	// Compare compares local topics with the source, and changes nothing. It fails if it cannot read something that it
 	// must compare. It needs the permission ALTER on the mirror, or on the cluster if CompareArgs.Spec is set.
-	Compare = storetag.Method[CompareArgs, []Difference]{Name: "mirror-compare"}
+	Compare = rpc.Method[CompareArgs, []Difference]{Name: "mirror-compare"}
 	// Freeze makes the selected local topics Frozen topics of the mirror, so that a Difference remains valid. Stop
 	// makes them writable again.
-	Freeze = storetag.Method[Selection, struct{}]{Name: "mirror-freeze", Permission: kmsg.ACLOperationAlter}
+	Freeze = rpc.Method[Selection, struct{}]{Name: "mirror-freeze"}
 	// Resume discards records of Frozen topics and then mirrors these topics. It moves the offsets of groups back to
 	// PartitionDifference.OffsetLimit.
-	Resume = storetag.Method[ResumeArgs, struct{}]{Name: "mirror-resume", Permission: kmsg.ACLOperationAlter}
+	Resume = rpc.Method[ResumeArgs, struct{}]{Name: "mirror-resume"}
 )
 
 // PutArgs are the arguments of Put.

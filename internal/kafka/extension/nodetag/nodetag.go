@@ -8,19 +8,24 @@
 package nodetag
 
 import (
+	"context"
+	"errors"
 	"path"
 	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/kafka/extension"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 )
 
-// maxQuerySize and maxReportSize limit the tagged field, in bytes.
-const maxQuerySize, maxReportSize = 1 << 10, 1 << 20
+var (
+	// NodeReport asks a broker for its own report, or for that of a voter.
+	NodeReport = rpc.Method[Query, *Report]{Name: "node-report"}
+	// ControllerReport is the call with which a broker asks a controller for its own report.
+	ControllerReport = rpc.Method[Query, *Report]{Name: "controller-report"}
+)
 
 // ErrUnsupported indicates that a node has ignored the query.
 var ErrUnsupported = kafka.Errorf(kerr.UnsupportedVersion, "The node does not run Moldau 0.2 or later.")
@@ -128,37 +133,14 @@ type Access struct {
 	AnonymousSuperUser bool `json:"anonymousSuperUser"`
 }
 
-// NewRequest returns the request for the report of a node.
-func NewRequest(node int32) *kmsg.DescribeClusterRequest {
-	req := kmsg.NewPtrDescribeClusterRequest()
-	extension.PutJSON(&req.UnknownTags, extension.NodeReportTag, Query{Node: node})
-	return req
-}
-
-// QueryOf returns the query in a request. It returns false if the request has no well-formed query.
-func QueryOf(req *kmsg.DescribeClusterRequest) (Query, bool) {
-	return extension.GetJSON[Query](&req.UnknownTags, extension.NodeReportTag, maxQuerySize)
-}
-
-// NewResponse returns the response to req that carries a report.
-func NewResponse(req *kmsg.DescribeClusterRequest, report *Report) *kmsg.DescribeClusterResponse {
-	resp := req.ResponseKind().(*kmsg.DescribeClusterResponse)
-	extension.PutJSON(&resp.UnknownTags, extension.NodeReportTag, report)
-	return resp
-}
-
-// ReportOf returns the report in the response to a request from NewRequest. It returns ErrUnsupported if the node has
-// ignored the query, and a *kafka.Error if it has rejected the query.
-func ReportOf(resp *kmsg.DescribeClusterResponse) (*Report, error) {
-	if resp.ErrorCode == kerr.UnsupportedVersion.Code {
+// Read calls NodeReport or ControllerReport for a node. It returns ErrUnsupported if the receiver has ignored the
+// query, a *kafka.Error if it has rejected the query, and otherwise the error of send.
+func Read(ctx context.Context, send rpc.Sender, method rpc.Method[Query, *Report], node int32) (*Report, error) {
+	report, err := rpc.Call(ctx, send, method, Query{Node: node})
+	isIgnored := errors.Is(err, rpc.ErrUnsupported) || errors.Is(err, kerr.UnsupportedVersion)
+	isEmpty := err == nil && report == nil
+	if isIgnored || isEmpty {
 		return nil, ErrUnsupported
 	}
-	if err := kafka.ResponseError(resp.ErrorCode, resp.ErrorMessage); err != nil {
-		return nil, err
-	}
-	report, ok := extension.GetJSON[Report](&resp.UnknownTags, extension.NodeReportTag, maxReportSize)
-	if !ok {
-		return nil, ErrUnsupported
-	}
-	return &report, nil
+	return report, err
 }

@@ -1,11 +1,13 @@
 package operations
 
+import "moldau.dev/moldau/internal/kafka/extension/rpc"
+
 // DescribeBalancer returns what the balancer is doing.
-var DescribeBalancer = Method[struct{}, BalancerStatus]{Name: "DescribeBalancer"}
+var DescribeBalancer = rpc.Method[struct{}, BalancerStatus]{Name: "DescribeBalancer"}
 
 // PlanBalancer returns the moves that the balancer would start, and starts none of them. It requires the ALTER
 // permission nevertheless, because the controller does nothing else while it plans the moves of all partitions.
-var PlanBalancer = Method[BalancerPlanRequest, BalancerPlan]{Name: "PlanBalancer", Alters: true}
+var PlanBalancer = rpc.Method[BalancerPlanRequest, BalancerPlan]{Name: "PlanBalancer"}
 
 // BalancerPlanRequest holds the arguments of PlanBalancer.
 type BalancerPlanRequest struct {

@@ -1,12 +1,16 @@
 package operations
 
-import "time"
+import (
+	"time"
+
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
+)
 
 // DescribeDecommissions returns the decommissions that are in progress or complete, ordered by node ID.
-var DescribeDecommissions = Method[struct{}, []Decommission]{Name: "DescribeDecommissions"}
+var DescribeDecommissions = rpc.Method[struct{}, []Decommission]{Name: "DescribeDecommissions"}
 
 // AlterDecommissions starts and cancels decommissions. Either all changes of a request take effect or none.
-var AlterDecommissions = Method[DecommissionRequest, DecommissionChanges]{Name: "AlterDecommissions", Alters: true}
+var AlterDecommissions = rpc.Method[DecommissionRequest, DecommissionChanges]{Name: "AlterDecommissions"}
 
 // DecommissionRequest selects the nodes whose decommission starts or is canceled.
 type DecommissionRequest struct {

@@ -1,8 +1,10 @@
 package operations
 
+import "moldau.dev/moldau/internal/kafka/extension/rpc"
+
 // MayStop asks whether a node can stop without making partitions or the metadata quorum unavailable. If it can, the
 // controller admits the node, and admits no other node until this one is back or the admission has expired.
-var MayStop = Method[MayStopArgs, StopDecision]{Name: "may-stop", Alters: true}
+var MayStop = rpc.Method[MayStopArgs, StopDecision]{Name: "may-stop"}
 
 // MayStopArgs are the arguments of MayStop.
 type MayStopArgs struct {

@@ -1,12 +1,14 @@
 package operations
 
+import "moldau.dev/moldau/internal/kafka/extension/rpc"
+
 // CheckPassword compares a password with a user's SCRAM credential, which Kafka's protocol cannot read back. The caller
 // first obtains the salt with an empty StoredKey, and then sends the stored key that it has derived from the password.
 // It fails with RESOURCE_NOT_FOUND if the user has no credential for the mechanism.
 //
 // The method changes nothing. It requires the ALTER permission nevertheless, because a caller could use it to guess
 // passwords, and only a caller with that permission can already replace them.
-var CheckPassword = Method[PasswordGuess, PasswordVerdict]{Name: "CheckPassword", Alters: true}
+var CheckPassword = rpc.Method[PasswordGuess, PasswordVerdict]{Name: "CheckPassword"}
 
 // PasswordGuess holds the arguments of CheckPassword.
 type PasswordGuess struct {

@@ -3,17 +3,17 @@ package storetag
 import (
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 )
 
 // DescribeBackups asks a broker for the restore points in the store, and for the backups that this broker has run. The
 // unfenced broker with the lowest ID runs the periodic backups, so clients ask that broker.
-var DescribeBackups = Method[struct{}, BackupStatus]{Name: "describe-backups", Permission: kmsg.ACLOperationDescribe}
+var DescribeBackups = rpc.Method[struct{}, BackupStatus]{Name: "describe-backups"}
 
 // StartBackup makes a broker create a restore point in the background, and returns the ID of the point. DescribeBackups
 // reports the progress and the result. If the broker is running a backup, the call fails with OPERATION_NOT_ATTEMPTED,
 // because that point may lack records that the caller has just written.
-var StartBackup = Method[struct{}, string]{Name: "start-backup", Permission: kmsg.ACLOperationAlter}
+var StartBackup = rpc.Method[struct{}, string]{Name: "start-backup"}
 
 // BackupStatus is the result of DescribeBackups.
 type BackupStatus struct {

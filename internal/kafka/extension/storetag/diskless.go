@@ -3,7 +3,7 @@ package storetag
 import (
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 )
 
 // DisklessStatus describes one broker's work for diskless topics (ADR 25). Counters begin at the start of the broker.
@@ -57,7 +57,7 @@ type DisklessCleanup struct {
 }
 
 // Traffic asks a broker for the traffic of the topics that the caller may describe. It also works without a store.
-var Traffic = Method[struct{}, []TopicTraffic]{Name: "traffic", Permission: kmsg.ACLOperationDescribe}
+var Traffic = rpc.Method[struct{}, []TopicTraffic]{Name: "traffic"}
 
 // TopicTraffic holds the counters of a topic on one broker.
 type TopicTraffic struct {

@@ -3,13 +3,12 @@ package storetag
 import (
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"moldau.dev/moldau/internal/base/verdict"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 )
 
 // Status asks a broker for the state of its store, and of the tiered partitions that it leads.
-var Status = Method[StatusArgs, BrokerStatus]{Name: "status", Permission: kmsg.ACLOperationDescribe}
+var Status = rpc.Method[StatusArgs, BrokerStatus]{Name: "status"}
 
 // StatusArgs are the arguments of Status.
 type StatusArgs struct {
@@ -84,7 +83,7 @@ func (d Damage) IsSame(other Damage) bool {
 
 // StartCheck makes a broker compare the whole store with the metadata, in the background. Status reports the progress
 // and the result. If a check is running, StartCheck returns its status and starts none.
-var StartCheck = Method[CheckArgs, CheckStatus]{Name: "start-check", Permission: kmsg.ACLOperationAlter}
+var StartCheck = rpc.Method[CheckArgs, CheckStatus]{Name: "start-check"}
 
 // CheckArgs are the arguments of StartCheck.
 type CheckArgs struct {

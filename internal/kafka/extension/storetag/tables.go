@@ -1,8 +1,10 @@
 package storetag
 
+import "moldau.dev/moldau/internal/kafka/extension/rpc"
+
 // Tables asks a broker for its view of the Iceberg tables. The result has only the tables of topics that the caller may
 // describe. It needs no permission on the cluster.
-var Tables = Method[TablesArgs, BrokerTables]{Name: "tables"}
+var Tables = rpc.Method[TablesArgs, BrokerTables]{Name: "tables"}
 
 // TablesArgs are the arguments of Tables.
 type TablesArgs struct {

@@ -103,7 +103,7 @@ func RequestPartitionStatus(req *kmsg.DescribeLogDirsRequest) {
 
 // WantsPartitionStatus reports whether RequestPartitionStatus was called for the request.
 func WantsPartitionStatus(req *kmsg.DescribeLogDirsRequest) bool {
-	wanted, _ := extension.GetJSON[bool](&req.UnknownTags, extension.StoreTag, maxCallSize)
+	wanted, _ := extension.GetJSON[bool](&req.UnknownTags, extension.StoreTag, len("false"))
 	return wanted
 }
 
