@@ -298,6 +298,21 @@ func values[K, V any](seq iter.Seq2[K, V]) iter.Seq[V] {
 	}
 }
 
+// JobBroker returns the broker that runs the jobs which one broker does for the whole cluster, such as the periodic
+// backups, the coordination of mirrors and the cleanup of the object store. That is the unfenced broker with the lowest
+// ID, or kafka.NoNode if all are fenced.
+//
+// Brokers with different images can choose differently, so each job must be safe if two brokers run it at once. The
+// rule must not change, because the brokers of the previous release and the command line apply it too.
+func (im *Image) JobBroker() kafka.NodeID {
+	for b := range im.Brokers() {
+		if !b.Fenced {
+			return b.ID
+		}
+	}
+	return kafka.NoNode
+}
+
 // UnfencedBrokers returns the sorted IDs of the brokers that can lead partitions.
 func (im *Image) UnfencedBrokers() (ids []kafka.NodeID) {
 	for b := range im.Brokers() {

@@ -367,6 +367,30 @@ func TestMetadataTransactionIsVisibleOnlyAfterCommit(t *testing.T) {
 	}
 }
 
+func TestJobBrokerIsUnfencedBrokerWithLowestID(t *testing.T) {
+	image := EmptyImage()
+	if got := image.JobBroker(); got != kafka.NoNode {
+		t.Errorf("without brokers: got %d", got)
+	}
+	for _, step := range []struct {
+		broker   kafka.NodeID
+		isFenced bool
+		want     kafka.NodeID
+	}{
+		{5, true, kafka.NoNode},
+		{7, false, 7},
+		{9, false, 7},
+		{0, false, 0},
+		{0, true, 7},
+		{5, false, 5},
+	} {
+		image = replay(t, image, &RegisterBrokerRecord{BrokerID: step.broker, Fenced: step.isFenced})
+		if got := image.JobBroker(); got != step.want {
+			t.Errorf("after %+v: got %d", step, got)
+		}
+	}
+}
+
 func TestReplayRejectsInconsistentRecords(t *testing.T) {
 	base := replay(t, EmptyImage(), &TopicRecord{Name: "a", TopicID: topicID},
 		&RegisterBrokerRecord{BrokerID: 1, BrokerEpoch: 5})

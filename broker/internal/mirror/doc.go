@@ -5,7 +5,7 @@
 // worker for each broker of the source (worker.go). A worker compares a partition with the source (compare.go), and
 // then fetches it with the core of the replica fetcher. After any failure, it starts again with the comparison.
 //
-// The unfenced broker with the lowest ID is the coordinator. It copies everything else in rounds (sync.go), and it
+// The broker of metadata.Image.JobBroker is the coordinator. It copies everything else in rounds (sync.go), and it
 // completes failovers and truncations (finish.go). It asks the leaders for the status of their partitions (status.go).
 // Any broker serves the calls of clients (calls.go). The call Compare (failback.go) serves the drill, the promotion and
 // the failback.

@@ -45,7 +45,7 @@ func (s *Service) Sync(ctx context.Context, selection mirrortag.Selection) (mirr
 		return mirrortag.Readiness{}, err
 	}
 	args := SyncArgs{image.Offset(), selection}
-	r := peer.CallEach(ctx, s.brokers, []kafka.NodeID{coordinator(image)}, LocalSync, args, s.LocalSync)[0]
+	r := peer.CallEach(ctx, s.brokers, []kafka.NodeID{image.JobBroker()}, LocalSync, args, s.LocalSync)[0]
 	return r.Result, r.Err
 }
 

@@ -230,15 +230,7 @@ func (s *Service) ledReplicas(topic *metadata.Topic) iter.Seq2[*replica.Replica,
 	}
 }
 
-// coordinator returns the unfenced broker with the lowest ID, or kafka.NoNode.
-func coordinator(image *metadata.Image) kafka.NodeID {
-	if ids := image.UnfencedBrokers(); len(ids) > 0 {
-		return ids[0]
-	}
-	return kafka.NoNode
-}
-
-func (s *Service) isCoordinator() bool { return coordinator(s.image()) == s.opts.NodeID }
+func (s *Service) isCoordinator() bool { return s.image().JobBroker() == s.opts.NodeID }
 
 // imageAt waits until this broker has applied the metadata up to an offset.
 func (s *Service) imageAt(ctx context.Context, offset kafka.Offset) (*metadata.Image, error) {

@@ -149,10 +149,11 @@ func (s *Service) gather(ctx context.Context, image *metadata.Image, args Status
 	defer cancel()
 	args.MetadataOffset = image.Offset()
 	all := &clusterStatus{image: image, partitions: map[kafka.TopicPartition]*PartitionStatus{}}
-	for i, r := range peer.CallEach(ctx, s.brokers, image.UnfencedBrokers(), LocalStatus, args, s.LocalStatus) {
-		if i == 0 && r.Err != nil {
+	coordinator := image.JobBroker()
+	for _, r := range peer.CallEach(ctx, s.brokers, image.UnfencedBrokers(), LocalStatus, args, s.LocalStatus) {
+		if r.Broker == coordinator && r.Err != nil {
 			all.sync.Error = fmt.Sprintf("broker %d coordinates the mirror, but does not respond", r.Broker)
-		} else if i == 0 {
+		} else if r.Broker == coordinator {
 			all.sync, all.obstacle = r.Result.Sync, r.Result.Obstacle
 		}
 		for topic, partitions := range r.Result.Topics {

@@ -219,7 +219,8 @@ func (r *round) classifyTopics(ctx context.Context, image *metadata.Image) (adde
 // it back would leave it read-only on both sides. Only a Moldau that lets the user describe its mirrors can tell.
 func (r *round) copiesOfThisCluster(ctx context.Context) func(topic string) bool {
 	copies := map[string]bool{}
-	if mirrors, err := rpc.Call(ctx, r.source.client.Request, mirrortag.Describe, mirrortag.DescribeArgs{}); err == nil {
+	send := r.source.client.Request
+	if mirrors, err := rpc.Call(ctx, send, mirrortag.Describe, mirrortag.DescribeArgs{}); err == nil {
 		for _, m := range mirrors {
 			for _, t := range m.Topics {
 				copies[t.Name] = m.SourceClusterID == r.service.opts.ClusterID && t.State.IsReadOnly()

@@ -15,8 +15,7 @@ import (
 // isResponsible reports whether this broker runs the periodic backups and the restore. Two brokers can briefly believe
 // so at the same time, which is safe.
 func (s *Service) isResponsible(image *metadata.Image) bool {
-	ids := image.UnfencedBrokers()
-	return len(ids) > 0 && ids[0] == s.opts.NodeID
+	return image.JobBroker() == s.opts.NodeID
 }
 
 // resultsOf returns the brokers' results in the same order, and the error of the first broker that has failed.

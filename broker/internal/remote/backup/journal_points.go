@@ -13,6 +13,7 @@ import (
 	"moldau.dev/moldau/broker/internal/network/peer"
 	"moldau.dev/moldau/broker/internal/remote/backup/journal"
 	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/kafka/record"
 	"moldau.dev/moldau/internal/objstore"
@@ -95,13 +96,14 @@ func (s *Service) requestPointIfNeeded(ctx context.Context, waits *pointWaits) e
 		return err
 	}
 	waits.update(led, point)
-	brokers := image.UnfencedBrokers()
-	if len(*waits) == 0 || len(brokers) == 0 {
+	responsible := image.JobBroker()
+	if len(*waits) == 0 || responsible == kafka.NoNode {
 		return nil
 	}
 	ctx, cancel = context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	_, err = resultsOf(peer.CallEach(ctx, s.brokers, brokers[:1], RequestPoint, point.id, s.RequestPoint))
+	replies := peer.CallEach(ctx, s.brokers, []kafka.NodeID{responsible}, RequestPoint, point.id, s.RequestPoint)
+	_, err = resultsOf(replies)
 	return errors.Join(err, s.opts.Catalog.Refresh(ctx))
 }
 

@@ -428,15 +428,12 @@ func (m *Manager) restartMaintenance() {
 	}
 }
 
-// IsLowestBroker reports whether no unfenced broker has a lower ID than this one. That broker does the work that one
-// broker must do for the whole cluster.
+// IsLowestBroker reports whether this broker runs the cluster-wide jobs on the object store. That is the broker of
+// metadata.Image.JobBroker. A fenced broker also runs them if it would be that broker once it is unfenced, so that it
+// writes the store's heartbeat while it starts.
 func (m *Manager) IsLowestBroker() bool {
-	for b := range m.opts.Replicas.Image().Brokers() {
-		if !b.Fenced && b.ID < m.opts.NodeID {
-			return false
-		}
-	}
-	return true
+	chosen := m.opts.Replicas.Image().JobBroker()
+	return chosen == kafka.NoNode || m.opts.NodeID <= chosen
 }
 
 // heartbeat is what a broker knows about its own heartbeats.
