@@ -12,6 +12,7 @@ import (
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka"
 	ops "moldau.dev/moldau/internal/kafka/extension/operations"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/service"
 )
 
@@ -49,11 +50,11 @@ func readMoves(ctx context.Context, id *service.Identity, _ *movesView) (*movesV
 	}
 	// Read the reasons after the moves, so that a move that the balancer has just started is not shown as a user's.
 	balancer, err := cl.BalancerStatus(ctx)
-	if err != nil && !errors.Is(err, ops.ErrUnsupported) {
+	if err != nil && !errors.Is(err, rpc.ErrUnsupported) {
 		return nil, err
 	}
 	decommissions, err := cl.Decommissions(ctx)
-	if err != nil && !errors.Is(err, ops.ErrUnsupported) {
+	if err != nil && !errors.Is(err, rpc.ErrUnsupported) {
 		return nil, err
 	}
 	return newMovesView(moves, balancer, decommissions, withBrokers(id)), nil
