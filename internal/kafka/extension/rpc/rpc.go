@@ -22,8 +22,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Method declares the types of a call's arguments and result. Both are encoded as JSON unless their type is Raw, so later
-// versions may add fields. The functions of this package panic if Table has no row with the method's name.
+// Method declares the types of a call's arguments and result. Both are encoded as JSON unless their type is Raw, so
+// later versions may add fields. The functions of this package panic if Table has no row with the method's name.
 type Method[Args, Result any] struct {
 	Name string
 }
