@@ -77,7 +77,7 @@ type Options struct {
 // Service runs the backups and the restore on one broker. It is safe for concurrent use, and Run must be running.
 type Service struct {
 	opts    Options
-	brokers *peer.Client
+	brokers *peer.Pool
 	// wake tells Run that a backup was requested or that the settings have changed. It has capacity 1.
 	wake wakeup.Signal
 
@@ -102,7 +102,7 @@ func New(opts Options) *Service {
 	opts.Brokers.ClientID = fmt.Sprintf("broker-%d-backup", opts.NodeID)
 	opts.Brokers.RequestTimeout = loadTimeout // The contexts of the other calls end earlier.
 	return &Service{
-		opts: opts, brokers: peer.New(opts.Brokers), wake: wakeup.NewSignal(),
+		opts: opts, brokers: peer.NewPool(opts.NodeID, opts.Brokers), wake: wakeup.NewSignal(),
 		participant: participant{turn: semaphore.NewWeighted(1)},
 		restoring: restoreState{
 			loading: semaphore.NewWeighted(1), reading: semaphore.NewWeighted(1), replays: newReplayQueue(),
