@@ -196,6 +196,7 @@ nav:
   - Internals:
       - internals/README.md
       - Architecture: repository/ARCHITECTURE.md
+      - internals/request-flows.md
       - Design decisions:
           - internals/adr/README.md
           - internals/adr/0001-raft-index-and-offset.md
@@ -226,6 +227,7 @@ nav:
           - internals/adr/0026-delay-topics.md
           - internals/adr/0027-share-backoff-and-expiry.md
           - internals/adr/0028-verdicts.md
+          - internals/adr/0029-one-path.md
       - File formats:
           - internals/formats/README.md
           - internals/formats/log.md

@@ -12,4 +12,14 @@
 // decodes them to typed values.
 //
 // For Avro, the reference implementations are Apache Avro's Schema.toString and SchemaCompatibility.
+//
+// # Related packages
+//
+// Package row is the typed data model of records. Package serde converts records from and to JSON for the command line,
+// the console and the REST proxy. Connect and SQL share converters, avrodata, values, jsontree and javatime, which
+// write the same bytes as their Java counterparts.
+//
+// Two things exist twice on purpose. jsontree is optimized for records, while the schema parsers have a JSON tree that
+// accepts comments and can be modified. Connect and the lake share parquetfile, but convert rows to columns separately,
+// because a shared implementation made the Connect sink three times slower.
 package schema

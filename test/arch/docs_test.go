@@ -53,3 +53,9 @@ func TestInternalsPagesAreListedInTheirIndex(t *testing.T) {
 		}
 	}
 }
+
+func TestArchitectureDocIsShort(t *testing.T) {
+	if words := len(strings.Fields(readFile(t, "ARCHITECTURE.md"))); words > 2500 {
+		t.Errorf("ARCHITECTURE.md has %d words, want at most 2,500: move details to the package comments", words)
+	}
+}
