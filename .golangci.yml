@@ -35,6 +35,7 @@ linters:
             - "**/internal/streams/task/*.go"
             - "**/broker/internal/replica/partition/*.go"
             - "**/broker/internal/storage/compaction/*.go"
+            - "**/broker/internal/remote/diskless/gc/*.go"
             - "**/broker/internal/coordinator/share/sharestate/*.go"
             - "**/broker/internal/coordinator/share/sharepartition/*.go"
             - "**/broker/internal/kraft/controller/*.go"

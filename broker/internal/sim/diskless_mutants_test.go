@@ -51,8 +51,10 @@ var disklessBugs = []bug{
 		wrong: "s.uploads.Record(int64(len(data)), err); if PLANTED && err != nil { plantedState.Store(id, err) }",
 		also: &bug{
 			file:  "remote/diskless/cleanup.go",
-			right: "listed[id] = o",
-			wrong: "if _, failed := plantedState.Load(id); !failed { listed[id] = o }",
+			right: "listing = append(listing, gc.Object{ID: id, Object: o})",
+			wrong: `if _, failed := plantedState.Load(id); !failed {
+				listing = append(listing, gc.Object{ID: id, Object: o})
+			}`,
 		},
 		simulation: disklessSeeds,
 		violation:  "diskless objects remain",
@@ -161,11 +163,13 @@ var disklessBugs = []bug{
 		// All nodes share the virtual clock, so the bug includes the error of the broker's clock.
 		name:  "delete objects after an hour by a clock that is ahead",
 		file:  "remote/diskless/cleanup.go",
-		right: "before := c.unused",
-		wrong: `for id, o := range listed {
-			if PLANTED && c.nextID().Sequence/1e6+3597-o.Modified.Unix() > 3600 { unused = append(unused, id) }
+		right: "return c.delete(ctx, deletions)",
+		wrong: `for _, o := range listing {
+			if PLANTED && c.service.nextID().Sequence/1e6+3597-o.Modified.Unix() > 3600 {
+				deletions = append(deletions, o.ID)
+			}
 		}
-		before := c.unused`,
+		return c.delete(ctx, deletions)`,
 		simulation: disklessSeeds,
 		violation:  missingObject,
 	},

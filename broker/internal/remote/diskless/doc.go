@@ -8,8 +8,8 @@
 //  3. After all earlier objects, its references go to their leaders, which append them (append.go).
 //  4. The Produce handler responds when the local high watermark has passed the reference.
 //
-// One broker deletes the objects that no log refers to anymore (cleanup.go). The check of the store finds the
-// referenced objects that are missing or damaged (check.go).
+// One broker deletes the objects that no log refers to anymore (cleanup.go). Package gc decides which ones. The check
+// of the store finds the referenced objects that are missing or damaged (check.go).
 //
 // # Invariants
 //
