@@ -1,8 +1,11 @@
 package schedule
 
 import (
+	"cmp"
 	"maps"
 	"math"
+	"reflect"
+	"slices"
 	"strconv"
 	"testing"
 
@@ -23,6 +26,62 @@ type model struct {
 	end, dirty kafka.Offset
 	// waiting maps the value of each waiting record to its key, which is empty for null.
 	waiting map[string]string
+	// dueMs holds the due time of each value.
+	dueMs map[string]int64
+	// outbox is the last one in the log. sent counts the messages of its producer, including those in it.
+	outbox *Outbox
+	sent   int32
+}
+
+// dueBy returns the values that are due at a time, in the order of their delivery.
+func (m *model) dueBy(nowMs int64) []string {
+	values := slices.SortedFunc(maps.Keys(m.waiting), func(a, b string) int {
+		return cmp.Or(cmp.Compare(m.dueMs[a], m.dueMs[b]), cmp.Compare(len(a), len(b)), cmp.Compare(a, b))
+	})
+	return slices.DeleteFunc(values, func(value string) bool { return m.dueMs[value] > nowMs })
+}
+
+// deliver lets the leader fill an outbox, and compares that with the model. reader must be empty.
+func (m *model) deliver(t *rapid.T, leader, reader *Schedule) {
+	nowMs := rapid.Int64Range(0, 5).Draw(t, "now")
+	producer := kafka.ProducerID(rapid.IntRange(7, 8).Draw(t, "producer"))
+	maxBytes := rapid.IntRange(0, 200).Draw(t, "bytes")
+	due := m.dueBy(nowMs)
+	b, isFull := leader.Take(nowMs, 3, producer, maxBytes)
+	for range rapid.IntRange(0, 2).Draw(t, "concurrent") {
+		m.produce(t)
+	}
+	m.append(b)
+	must.Get(reader.Apply(b))(t)
+	o := reader.Outbox
+	var taken []string
+	for r := range o.Messages.All() {
+		taken = append(taken, string(r.Value))
+		delete(m.waiting, string(r.Value))
+	}
+	n := len(taken)
+	if n > len(due) || n < min(len(due), 1) || !slices.Equal(taken, due[:n]) || isFull != (n < len(due)) {
+		t.Fatalf("took %v of the due records %v, and isFull is %t", taken, due, isFull)
+	}
+	if m.outbox == nil || m.outbox.ProducerID != producer {
+		m.sent = 0
+	}
+	want := OutboxHeader{Partition: 3, ProducerID: producer, Sequence: m.sent, Count: int32(n)}
+	if n > 0 {
+		want.DueMs = m.dueMs[taken[0]]
+		d := o.Delivery(nowMs)
+		if d.ProducerID() != producer || d.BaseSequence() != m.sent || d.Count() != o.Count {
+			t.Fatalf("the outbox %+v has the batch %v", o.OutboxHeader, d)
+		}
+		if n > 1 && len(d) > maxBytes {
+			t.Fatalf("the batch has %d bytes, want at most %d", len(d), maxBytes)
+		}
+	}
+	if o.OutboxHeader != want {
+		t.Fatalf("got the outbox %+v, want %+v", o.OutboxHeader, want)
+	}
+	m.outbox = o
+	m.sent += o.Count
 }
 
 func (m *model) append(b record.Batch) {
@@ -40,6 +99,7 @@ func (m *model) produce(t *rapid.T) {
 		value := strconv.Itoa(int(m.end))
 		b.Append(1, key, []byte(value), record.Header{Key: "deliver-after", Value: []byte(strconv.Itoa(delay))})
 		m.waiting[value] = string(key)
+		m.dueMs[value] = 1 + int64(delay)
 	}
 	m.append(b.Build())
 }
@@ -69,11 +129,27 @@ func (m *model) check(t *rapid.T, s *Schedule) {
 		}
 	}
 	err := s.Commit(m.end, 0)
-	s.NextDue(math.MaxInt64)
+	for _, untilMs := range []int64{rapid.Int64Range(0, 5).Draw(t, "until"), math.MaxInt64} {
+		due := m.dueBy(untilMs)
+		dueMs, ok := s.NextDue(untilMs)
+		isRight := !ok || len(due) > 0 && dueMs == m.dueMs[due[0]]
+		if ok != (len(due) > 0) || !isRight {
+			t.Fatalf("NextDue(%d) = %d, %t, but the records %v are due", untilMs, dueMs, ok, due)
+		}
+	}
+	if !reflect.DeepEqual(s.Outbox, m.outbox) {
+		t.Fatalf("got the outbox %+v, want %+v", s.Outbox, m.outbox)
+	}
 	got := map[string]string{}
 	for e := range s.From(nil) {
 		for r := range e.Message.All() {
 			got[string(r.Value)] = string(r.Key)
+			if e.DueMs != m.dueMs[string(r.Value)] || len(r.Headers) > 0 {
+				t.Fatalf("the record %s is due at %d, and has the headers %v", r.Value, e.DueMs, r.Headers)
+			}
+			if found, ok := s.Find(r.Key); r.Key != nil && (!ok || found.Offset != e.Offset) {
+				t.Fatalf("Find(%s) = %+v, %t, want offset %d", r.Key, found, ok, e.Offset)
+			}
 		}
 	}
 	if err != nil || !maps.Equal(got, m.waiting) || s.Waiting != int64(len(got)) {
@@ -81,27 +157,24 @@ func (m *model) check(t *rapid.T, s *Schedule) {
 	}
 }
 
-// Clients write between the leader's decision and its append, and compaction overtakes a follower.
+// Clients write between the leader's decision and its append, compaction overtakes a follower, and both restart.
 func TestEveryReplicaOfACompactedLogMatchesTheModel(t *testing.T) {
 	db := must.Get(localstore.Memory("", nil))(t)
 	proptest.Check(t, func(t *rapid.T) {
 		empty := func() *Schedule { return must.Get(Open(must.Get(db.Open(""))(t)))(t) }
-		m, leader, follower := &model{t: t, waiting: map[string]string{}}, empty(), empty()
+		m := &model{t: t, waiting: map[string]string{}, dueMs: map[string]int64{}}
+		leader, follower := empty(), empty()
 		t.Repeat(map[string]func(*rapid.T){
 			"produce": m.produce,
 			"compact": func(*rapid.T) { m.compact(follower.Next) },
 			"follow":  func(t *rapid.T) { m.check(t, follower) },
-			"deliver": func(t *rapid.T) {
-				b, _ := leader.Take(rapid.Int64Range(0, 5).Draw(t, "now"), 0, 7,
-					rapid.IntRange(0, 200).Draw(t, "bytes"))
-				for range rapid.IntRange(0, 2).Draw(t, "concurrent") {
-					m.produce(t)
-				}
-				m.append(b)
-				reader := empty()
-				must.Get(reader.Apply(b))(t)
-				for r := range reader.Outbox.Messages.All() {
-					delete(m.waiting, string(r.Value))
+			"deliver": func(t *rapid.T) { m.deliver(t, leader, empty()) },
+			"restart": func(t *rapid.T) {
+				position := leader.Position
+				leader = must.Get(Open(leader.store))(t)
+				follower = must.Get(Open(follower.store))(t)
+				if leader.Position != position {
+					t.Fatalf("got %+v after a restart, want %+v", leader.Position, position)
 				}
 			},
 			"": func(t *rapid.T) {

@@ -1,6 +1,8 @@
 package steadyclock
 
 import (
+	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -42,4 +44,70 @@ func TestClockFollowsTheMajorityAndIgnoresJumps(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The responses of the peers take a random time in each direction, so the local node knows their clocks only roughly.
+func TestSlowResponsesNeverMakeARecordEarly(t *testing.T) {
+	for seed := range uint64(200) {
+		bubble.Test(t, func(t *testing.T) {
+			random := rand.New(rand.NewPCG(seed, 0))
+			upTo := func(ms int) time.Duration { return time.Duration(random.IntN(ms)) * time.Millisecond }
+			clock := New(nil)
+			clock.suspended = func() time.Duration { return clock.slept }
+			// offsets holds the true offset of each node from the local one, which is the first.
+			offsets := []time.Duration{0}
+			for range 1 + random.IntN(4) {
+				offsets = append(offsets, upTo(1000)-500*time.Millisecond)
+			}
+			sorted := slices.Sorted(slices.Values(offsets))
+			lower, upper := sorted[(len(sorted)-1)/2], sorted[len(sorted)/2]
+			observeAll := func(maxDelayMs int) {
+				for id := 1; id < len(offsets); id++ {
+					sent := clock.Read().Steady
+					time.Sleep(upTo(maxDelayMs))
+					at := time.Now().Add(offsets[id])
+					time.Sleep(upTo(maxDelayMs))
+					clock.Observe(kafka.NodeID(id), sent, Reading{at, at})
+				}
+			}
+			check := func(maxError time.Duration) {
+				now, err := clock.Now()
+				lag := lower - time.Until(clock.Passed())
+				lead := time.Until(now) - upper
+				if err != nil || min(lag, lead) < 0 || max(lag, lead) > maxError {
+					t.Fatalf("seed %d: Passed lags by %v, and Now leads by %v with the error %v", seed, lag, lead, err)
+				}
+			}
+			observeAll(1000)
+			check(time.Second)
+			observeAll(1)
+			check(0)
+			observeAll(1000) // The exact bounds are kept.
+			check(maxDrift)
+		})
+	}
+}
+
+func TestPeersCountUntilTheyAreReplacedOrForgotten(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		clock := New(nil)
+		clock.suspended = func() time.Duration { return clock.slept }
+		expect := func(event string, want time.Duration) {
+			if got := time.Until(clock.Passed()); got != want {
+				t.Errorf("after %s, Passed is off by %v, want %v", event, got, want)
+			}
+		}
+		now := time.Now()
+		earlier := now.Add(-time.Hour)
+		clock.Observe(1, now, Reading{Steady: now, System: earlier})
+		expect("a jump backward on a peer", -time.Hour)
+		clock.Observe(1, now, Reading{Steady: now, System: now})
+		expect("its correction", 0)
+		clock.Observe(1, now, Reading{Steady: earlier, System: earlier})
+		expect("its restart with a slow clock", -time.Hour)
+		if n := clock.Retain([]kafka.NodeID{2}); n != 0 {
+			t.Errorf("%d peers have been observed, want none", n)
+		}
+		expect("its removal", 0)
+	})
 }
