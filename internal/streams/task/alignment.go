@@ -123,14 +123,14 @@ func (t *Task) moveMark(now time.Time, latest *Progress) {
 func (in *Input) continueRound(p *Progress) bool {
 	t, writers := in.step.task, p.writersOf(in.Topic)
 	if in.round == nil {
-		in.round, in.mark = newRound(p), t.mark
-		in.round.wanted = t.mark.highest
-		in.round.skipsBacklog = !in.isRetimed(p)
+		in.mark = t.mark
+		in.round = newRound(p, roundGoal{kind: clockRound, wanted: t.mark.highest, isRetimed: in.isRetimed(p)})
 	}
 	r := in.round
 	target, ok := r.step(p, in)
 	isBehind := in.Position() < target
-	isComplete := ok && (!isBehind || !in.isUnordered)
+	mustRead := isBehind && !r.maySkip(in)
+	isComplete := ok && !mustRead
 	in.stall.update(r, p.time, isComplete)
 	if r.hasMetOutage {
 		t.ResetIdleTime() // The producers could not write to the partition.
@@ -139,7 +139,7 @@ func (in *Input) continueRound(p *Progress) bool {
 		return false
 	}
 	if isBehind {
-		r.bound, r.hasSkipped = min(r.bound, in.time), true
+		r.skip(in)
 	}
 	if len(writers) == 0 {
 		r.originTime = max(r.originTime, t.StreamTime())
@@ -169,7 +169,7 @@ func (in *Input) finishRound(r *round) {
 	}
 	// An operator can be idle because its records are filtered out, or go to other partitions. While the producers are
 	// active, their records show the event time better than the wall clock does.
-	if r.skipsBacklog && r.began.Sub(in.originsGrewAt) < in.step.task.config.IdleTimeout {
+	if r.skipsOrigins() && r.began.Sub(in.originsGrewAt) < in.step.task.config.IdleTimeout {
 		in.idleLimit = min(in.idleLimit, r.originTime)
 	}
 }

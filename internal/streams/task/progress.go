@@ -119,34 +119,30 @@ func (p *Progress) partition(s Subscription, partition int) partitionProgress {
 
 // round follows the records that existed at one moment along the flows, until their effects have reached a topic.
 //
-// An origin is a topic that no flow writes. Its target is its end offsets at the start of the round. The target of any
-// other topic is its end offsets in the first Progress in which all its writers have committed their own targets. A
-// round therefore needs one Progress if there is no backlog, and otherwise up to one for each topic along the way.
+// A target is an offset that the readers of a partition must reach in the round. An origin is a topic that no flow
+// writes. Its targets are its end offsets at the start of the round. The targets of any other topic are its end offsets
+// in the first Progress in which all its writers have committed their own targets. A round therefore needs one Progress
+// if there is no backlog, and otherwise up to one for each topic along the way.
 //
-// When the round is complete, each effect of those records is below the target, or has a timestamp of at least bound.
-// Two things lower the bound: results that an operator holds back, and the backlog of an origin that the round skips.
+// The owner calls step with each new Progress. The round is complete when the targets of the owner's inputs are known.
+// Each effect of the followed records is then below the target, or has a timestamp of at least bound.
 type round struct {
+	// The goal and began never change.
+	roundGoal
 	began time.Time
-	// skipsBacklog makes the round take the committed time of an ordered origin as a bound, instead of waiting for its
-	// backlog. That keeps the windows of a long backlog closing.
-	skipsBacklog bool
-	// isWaitedFor indicates that records wait for the round, so it must ignore the flows that wait for themselves.
-	isWaitedFor bool
-	// awaitsSorters makes the round wait until upstream sorters have released their records, instead of taking the
-	// times of these records as a bound.
-	awaitsSorters bool
-	// wanted is the bound that the task needs. It is noTime in the round of a table.
-	wanted int64
 
+	// targets holds the targets of each topic by partition. A topic gets an entry only after the inputs of its writers.
 	targets map[string][]int64
-	bound   int64
-	// hasSkipped indicates that an origin had a backlog, or that a sorter was about to release records.
+	// bound is an event time, and never rises. Two things lower it: results that an operator holds back, and a backlog
+	// that the round skips.
+	bound int64
+	// hasSkipped is set, and stays set, if the round has skipped a backlog, or if an upstream sorter was about to
+	// release records. A later round may then reach a higher bound without any new input.
 	hasSkipped bool
+	// hasMetOutage is set, and stays set, if a partition that the round needs was unavailable.
+	hasMetOutage bool
 	// originEnds is the sum of the targets of the origins, and originTime is their highest committed time.
 	originEnds, originTime int64
-
-	// hasMetOutage indicates that a partition that the round needs was unavailable.
-	hasMetOutage bool
 
 	// blocked holds the topics that got no target in the current step. lagging holds the reasons for that, and holding
 	// holds the lasting delays that any step has found.
@@ -157,11 +153,62 @@ type round struct {
 	slow map[string]bool
 }
 
-func newRound(p *Progress) *round {
-	return &round{
-		began: p.time, targets: map[string][]int64{}, bound: p.limit, wanted: noTime, originTime: noTime,
+// roundKind says what a round waits for. A round that skips a backlog takes the time of that backlog as its bound.
+//
+//	Kind          Owner                 Ordered backlog  Upstream sorters  Flows that wait for themselves
+//	clockRound    alignment             skipped          lower the bound   followed
+//	historyRound  tableHistory          awaited          lower the bound   followed
+//	quickRound    sorter                skipped          lower the bound   ignored
+//	fullRound     sorter, tableBarrier  awaited          awaited           ignored
+type roundKind int8
+
+const (
+	clockRound roundKind = iota
+	historyRound
+	quickRound
+	fullRound
+)
+
+// skipsBacklog reports whether the round skips the backlog of a topic that is in the order of time. That keeps the
+// windows of a long backlog closing.
+func (k roundKind) skipsBacklog() bool { return k == clockRound || k == quickRound }
+
+// awaitsSorters reports whether the round waits until upstream sorters have released their records.
+func (k roundKind) awaitsSorters() bool { return k == fullRound }
+
+// holdsRecords reports whether records wait for the round. It must then ignore the flows that wait for those records.
+func (k roundKind) holdsRecords() bool { return k == quickRound || k == fullRound }
+
+// roundGoal is what the owner of a round asks for.
+type roundGoal struct {
+	kind roundKind
+	// wanted is the bound that the owner needs, or noTime. It serves only to report the applications that prevent it.
+	wanted int64
+	// isRetimed indicates that the event time of the origins says nothing about that of the owner's inputs.
+	isRetimed bool
+}
+
+// skipsOrigins reports whether the round skips the backlog of an ordered origin.
+func (g roundGoal) skipsOrigins() bool { return g.kind.skipsBacklog() && !g.isRetimed }
+
+func newRound(p *Progress, goal roundGoal) *round {
+	r := &round{
+		roundGoal: goal, began: p.time, targets: map[string][]int64{}, bound: p.limit, originTime: noTime,
 		holding: map[Subscription]laggard{}, slow: map[string]bool{},
 	}
+	if goal.kind.holdsRecords() {
+		r.bound++ // Snapshot.Limit may be the time of the last record that will ever arrive.
+	}
+	return r
+}
+
+// maySkip reports whether the round can be complete although the owner has not read an input up to its target.
+func (r *round) maySkip(in *Input) bool { return r.kind.skipsBacklog() && !in.isUnordered }
+
+// skip takes the time of an input as a bound, instead of waiting until the owner has read it up to its target.
+func (r *round) skip(in *Input) {
+	r.bound = min(r.bound, in.time)
+	r.hasSkipped = true
 }
 
 // step continues the round. It returns the target of the input's partition, and reports whether that is known.
@@ -177,8 +224,9 @@ func (r *round) step(p *Progress, in *Input) (target int64, ok bool) {
 	return r.target(p, in.Topic, int(in.partition))
 }
 
-// target returns the target of one partition, and reports whether it is known. If the partition was unavailable when
-// its topic got a target, the next known end takes its place.
+// target returns the offset that the readers of a partition must reach in this round, and reports whether it is known.
+// The topic must have an entry in r.targets. If the partition's leader was unavailable when that entry was made, the
+// target is the first end offset that a later Progress shows.
 func (r *round) target(p *Progress, topic string, partition int) (int64, bool) {
 	target, end := r.targets[topic][partition], p.ends[topic][partition]
 	switch {
@@ -203,7 +251,7 @@ func (r *round) findTarget(p *Progress, topic, self string) bool {
 	}
 	writers, bound, isKnown := p.writersOf(topic), int64(maxTimestamp), p.ends[topic] != nil
 	for _, w := range writers {
-		if r.isWaitedFor && w.waitsForItself {
+		if r.kind.holdsRecords() && w.waitsForItself {
 			continue
 		}
 		if p.ends[w.Input] == nil && w.Application != self {
@@ -238,7 +286,7 @@ func (r *round) check(p *Progress, w writer, self string) (bound int64, isDone b
 	for i := range min(len(r.targets[w.Input]), len(p.ends[w.Input])) {
 		committed := p.partition(subscription, i)
 		held := committed.oldestHeldFrom(w.output)
-		if first, ok := committed.facts[unsortedFact]; ok && r.awaitsSorters {
+		if first, ok := committed.facts[unsortedFact]; ok && r.kind.awaitsSorters() {
 			committed.Next = first
 		} else if ok {
 			held = min(held, committed.facts[bufferedFact])
@@ -257,7 +305,7 @@ func (r *round) check(p *Progress, w writer, self string) (bound int64, isDone b
 			continue
 		}
 		behind = cmp.Or(behind, laggard{subscription, i, Offset{Next: committed.Next}})
-		if r.skipsBacklog && isOrigin && committed.facts[unorderedFact] == 0 {
+		if r.skipsOrigins() && isOrigin && committed.facts[unorderedFact] == 0 {
 			bound, r.hasSkipped = min(bound, committed.time), true
 		} else {
 			isDone = false

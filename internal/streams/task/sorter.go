@@ -84,12 +84,57 @@ type sorter struct {
 	stall       stall
 }
 
-// sortRound is the state of one kind of round.
+// sortRound runs the rounds of one kind, one after the other.
+//
+// Each round releases the records up to a mark, which is step 1 of the sorter. The round must start with a Progress
+// that was read after the mark was taken. The next mark is therefore taken while the previous round still runs:
+//
+//	roundIdle --mark--> roundMarked --start--> roundRunning --mark--> roundRunningAndMarked
+//	roundRunning --finish--> roundIdle
+//	roundRunningAndMarked --finish--> roundMarked
 type sortRound struct {
-	// round is nil between two rounds. mark is the state before its start, and nextMark waits for the next round.
+	state sortRoundState
+	// round is not nil exactly in roundRunning and roundRunningAndMarked.
 	*round
-	mark     mark
-	nextMark *mark
+	// mark belongs to the running round, or else to the last one. It is not newer than the start of that round.
+	mark mark
+	// nextMark is valid only in roundMarked and roundRunningAndMarked.
+	nextMark mark
+}
+
+type sortRoundState int8
+
+const (
+	// roundIdle has neither a round nor a mark for the next one.
+	roundIdle sortRoundState = iota
+	// roundMarked waits for a Progress that is not older than nextMark.
+	roundMarked
+	// roundRunning waits for the earlier tasks, or for this task to read its input.
+	roundRunning
+	// roundRunningAndMarked is like roundRunning, and has the mark for the next round.
+	roundRunningAndMarked
+)
+
+func (r *sortRound) isRunning() bool {
+	return r.state == roundRunning || r.state == roundRunningAndMarked
+}
+
+// offerMark takes a mark for the next round, unless there is one.
+func (r *sortRound) offerMark(m mark) {
+	switch r.state {
+	case roundIdle:
+		r.state = roundMarked
+		r.nextMark = m
+	case roundRunning:
+		r.state = roundRunningAndMarked
+		r.nextMark = m
+	}
+}
+
+// limit returns the time up to which a complete round lets the task release records.
+func (r *sortRound) limit() int64 {
+	// A record with the time of the bound may still be on its way, and may have to go first.
+	return min(r.mark.highest, r.bound-1)
 }
 
 // openSorters must be called before the operators are opened.
@@ -177,61 +222,95 @@ func (s *sorter) align(now time.Time, p *Progress) {
 		s.quickLimit, s.releasedUpTo = 0, 0
 		return
 	}
-	for _, r := range []*sortRound{&s.quick, &s.full} {
-		// The end of an old round makes room for a new one, which the same Progress may complete.
-		for wasRunning := r.round != nil; s.continueRound(r, now, p) && (wasRunning || r.mark.work < s.arrivals); {
-			wasRunning = false
+	s.repeat(&s.quick, func() bool { return s.continueQuickRound(now, p) })
+	s.repeat(&s.full, func() bool { return s.continueFullRound(now, p) })
+}
+
+// repeat calls continueRound until a round is incomplete, or until another one would release nothing. The end of an old
+// round makes room for a new one, which the same Progress may complete.
+func (s *sorter) repeat(r *sortRound, continueRound func() bool) {
+	for {
+		wasRunning := r.isRunning()
+		if !continueRound() {
+			return
+		}
+		if !wasRunning && r.mark.work >= s.arrivals {
+			return
 		}
 	}
 }
 
-// continueRound starts a round if possible, and reports whether it has completed one.
-func (s *sorter) continueRound(r *sortRound, now time.Time, p *Progress) bool {
-	isQuick := r == &s.quick
-	if r.nextMark == nil {
-		r.nextMark = &mark{at: now, highest: noTime, work: s.arrivals}
-		for _, b := range s.buffers {
-			r.nextMark.highest = max(r.nextMark.highest, *b.highest)
-		}
+// continueQuickRound starts a quick round if possible, and reports whether it has completed one.
+func (s *sorter) continueQuickRound(now time.Time, p *Progress) bool {
+	r := &s.quick
+	if !s.start(r, quickRound, now, p) {
+		return false
 	}
-	if r.round == nil {
-		if p.time.Before(r.nextMark.at) {
-			return false
-		}
-		r.round, r.mark, r.nextMark = newRound(p), *r.nextMark, nil
-		r.wanted, r.isWaitedFor, r.awaitsSorters = r.mark.highest, true, !isQuick
-		r.skipsBacklog = isQuick && !slices.ContainsFunc(s.buffers, func(b *sortBuffer) bool {
-			return b.input.isRetimed(p)
-		})
-		r.bound++ // Snapshot.Limit may be the time of the last record that will ever arrive.
-	}
-	isComplete := true
-	var lagging []laggard
-	for _, b := range s.buffers {
-		in := b.input
-		target, ok := r.step(p, in)
-		isBehind := in.Position() < target
-		if isBehind && isQuick && !in.isUnordered {
-			r.bound, r.hasSkipped, isBehind = min(r.bound, in.time), true, false
-		}
-		isComplete, lagging = isComplete && ok && !isBehind, append(lagging, r.lagging...)
-	}
-	r.lagging = lagging
-	if isQuick {
-		s.stall.update(r.round, p.time, isComplete)
-	}
+	isComplete := s.step(r.round, p)
+	s.stall.update(r.round, p.time, isComplete)
 	if !isComplete {
 		return false
 	}
-	// A record with the time of the bound may still be on its way, and may have to go first.
-	limit := min(r.mark.highest, r.bound-1)
-	if isQuick {
-		s.quickLimit = limit
+	s.quickLimit = r.limit()
+	s.finish(r)
+	return true
+}
+
+// continueFullRound starts a full round if possible, and reports whether it has completed one.
+func (s *sorter) continueFullRound(now time.Time, p *Progress) bool {
+	r := &s.full
+	if !s.start(r, fullRound, now, p) || !s.step(r.round, p) {
+		return false
 	}
-	s.raiseLimit(limit)
+	s.finish(r)
+	return true
+}
+
+// start takes a mark and starts a round, as far as the state allows. It reports whether a round is running.
+func (s *sorter) start(r *sortRound, kind roundKind, now time.Time, p *Progress) bool {
+	current := mark{at: now, highest: noTime, work: s.arrivals}
+	for _, b := range s.buffers {
+		current.highest = max(current.highest, *b.highest)
+	}
+	r.offerMark(current)
+	if r.state == roundMarked && !p.time.Before(r.nextMark.at) {
+		isRetimed := slices.ContainsFunc(s.buffers, func(b *sortBuffer) bool { return b.input.isRetimed(p) })
+		r.state = roundRunning
+		r.mark = r.nextMark
+		r.round = newRound(p, roundGoal{kind: kind, wanted: r.mark.highest, isRetimed: isRetimed})
+	}
+	return r.isRunning()
+}
+
+// step continues a round for all inputs. It reports whether the task has read or skipped each one up to its target.
+func (s *sorter) step(r *round, p *Progress) (isComplete bool) {
+	isComplete = true
+	var lagging []laggard
+	for _, b := range s.buffers {
+		in := b.input
+		target, isKnown := r.step(p, in)
+		isBehind := in.Position() < target
+		if isBehind && r.maySkip(in) {
+			r.skip(in)
+			isBehind = false
+		}
+		isComplete = isComplete && isKnown && !isBehind
+		lagging = append(lagging, r.lagging...)
+	}
+	r.lagging = lagging
+	return isComplete
+}
+
+// finish ends a complete round, and releases its records.
+func (s *sorter) finish(r *sortRound) {
+	s.raiseLimit(r.limit())
 	if !r.hasSkipped {
 		s.settled = max(s.settled, r.mark.work)
 	}
 	r.round = nil
-	return true
+	if r.state == roundRunningAndMarked {
+		r.state = roundMarked
+	} else {
+		r.state = roundIdle
+	}
 }

@@ -129,8 +129,8 @@ func (b *tableBarrier) continueRound(now time.Time, p *Progress) bool {
 		if !b.needsProgress() || p.time.Before(b.checkedAt) {
 			return false
 		}
-		b.round, b.start = newRound(p), p
-		b.round.isWaitedFor, b.round.awaitsSorters = true, true
+		b.round = newRound(p, roundGoal{kind: fullRound, wanted: noTime})
+		b.start = p
 	}
 	r, in := b.round, b.table
 	target, ok := r.step(p, in)

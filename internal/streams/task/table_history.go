@@ -193,7 +193,7 @@ func (t *Task) continueHistoryRound(now time.Time, p *Progress) {
 		if p.time.Before(t.historyNotedAt) {
 			return
 		}
-		t.historyRound = newRound(p)
+		t.historyRound = newRound(p, roundGoal{kind: historyRound, wanted: noTime})
 	}
 	r, isComplete := t.historyRound, true
 	var lagging []laggard
