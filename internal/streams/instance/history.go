@@ -40,8 +40,9 @@ import (
 //
 // Lost records can also return before the task has read any that replace them. rejectReturnedRecords detects that.
 //
-// A restore takes the offsets and all logs back to one point, so it causes none of these findings for the topics that
-// the point covers. It only invalidates the local copies of the stores, which localStore.staleReason detects.
+// A restore takes the offsets and all logs back to a restore point, which is one consistent state in a backup. It
+// therefore causes none of these findings for the topics in that backup. It only invalidates the local copies of the
+// stores, which localStore.staleReason detects.
 
 // ErrStateMismatch means that a task would lose input or process it twice, and that an operator must decide.
 //
@@ -376,8 +377,11 @@ func (s *session) withMarks(
 	return marked, nil
 }
 
-// measureMetadata sets t.maxMetadataSizes, and reports whether a broker with the default limit may reject an offset.
-// Such a task commits at once, and pads its metadata to the full size. It therefore fails at its start or not at all.
+// measureMetadata sets t.maxMetadataSizes to the largest metadata that the task may ever commit with the offset of each
+// input. It reports whether any of these sizes exceeds the default of the broker's offset.metadata.max.bytes.
+//
+// If so, the caller makes the task commit at once, and every commit pads the metadata to the largest size. A broker
+// whose limit is too low thus rejects the first commit, and not one that comes days later when the metadata has grown.
 func (t *ownedTask) measureMetadata() (isLarge bool) {
 	marks := func(n int) []task.Mark { return slices.Repeat([]task.Mark{task.Mark{}.InCluster("any")}, n) }
 	for i, in := range t.task.Inputs() {

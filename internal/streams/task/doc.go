@@ -7,6 +7,13 @@
 // the time. The task writes to the stores and to the output that the shell provides. Package instance is the shell that
 // connects to a cluster, and package driver is the shell for tests.
 //
+// Several parts of a task wait for the tasks before it. They share these terms (progress.go):
+//
+//   - A flow leads from an input topic of an application to a topic that the application writes.
+//   - A round follows the records that existed at one moment along the flows, until their effects have arrived.
+//   - A target is the offset that the readers of a partition must reach in a round.
+//   - The bound of a round is the lowest event time of the effects that the round has not waited for.
+//
 // Invariants:
 //
 //   - Between two calls, the stores, the output and Task.Offsets describe the same point in the input. A shell that

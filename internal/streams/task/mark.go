@@ -12,6 +12,16 @@ import (
 // No real partition exceeds this offset or this leader epoch. They only serve to estimate the size of a mark.
 const highOffset, highEpoch = 1<<48 - 1, 1<<19 - 1
 
+// Marks have two encodings, each in its own kind of section of the metadata:
+//
+//   - addMarks encodes the marks that a task needs in order to start. They belong to the task's own partition of
+//     different topics, so each one names its topic and has no partition number. None is ever left out.
+//   - WithOutputMarks encodes the marks of output partitions. There can be hundreds for one topic, so they share the
+//     topic and have partition numbers. They are optional, and Shortened removes them.
+//
+// Neither can be removed. Release 0.3.0 commits both, so both must be read. Its instances also read the offsets that
+// newer ones commit during a rolling upgrade, so both must be written.
+
 // Mark is a position in the task's partition of a topic. Unlike a bare offset, it identifies the history of that log.
 // The shell commits marks in the metadata of the offsets. A Task never sees them. They are lost if another program
 // commits the offset, and if an operator resets it.

@@ -12,8 +12,10 @@ const (
 	// stallTimeout is how long another application must stay at one offset of a backlog, or a partition must stay
 	// unavailable, before a task reports that it waits for it.
 	stallTimeout = 10 * time.Second
-	// holdTimeout applies if the application has no backlog, or if it moves. It may be healthy, and waiting for its
-	// idle timeout.
+	// holdTimeout is how long a task waits before it reports the other two kinds of delay: an application without a
+	// backlog holds back a result that the task needs, or an unmanaged application advances but keeps a round from
+	// completing. It is much longer than stallTimeout, because a healthy application also holds back results until its
+	// idle timeout has passed.
 	holdTimeout = 5 * time.Minute
 )
 

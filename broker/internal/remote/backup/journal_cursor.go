@@ -33,6 +33,9 @@ func idOf(r *replica.Replica) partitionID {
 
 // cursor is the position of the journal in the log of a replica.
 //
+// A round is one pass in which the broker reads all its cursors and writes their new batches to the journal. A gap is a
+// range of committed offsets that the journal lacks.
+//
 // A leader uploads a segment only when the journal has its batches (see FlushJournal). A new leader therefore leaves no
 // gap if it begins at the end of the tier.
 type cursor struct {
@@ -54,8 +57,10 @@ type cursor struct {
 	isUnreadable bool
 }
 
-// isDue reports whether this broker writes the journal of the replica. In the final round, a controlled shutdown may
-// have taken the leadership away.
+// isDue reports whether this broker must copy the replica's new batches to the journal. Normally only the leader does.
+//
+// isFinal is true in the last round, which runs while the broker shuts down. A controlled shutdown has moved the
+// leadership away by then, so a former leader also writes the changes that its journal still lacks.
 func (c *cursor) isDue(isFinal bool) bool {
 	leader, _, isLeader := c.replica.Leadership()
 	if isLeader {

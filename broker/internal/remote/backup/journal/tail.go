@@ -140,8 +140,9 @@ func (t *term) addSpan(from, to kafka.Offset) {
 
 // Tail describes how the journal continues a partition of a restore point.
 type Tail struct {
-	// The journal has all batches with offsets in [Start, End). Start is the end of the point or, if that is higher,
-	// LogStart.
+	// The journal has all batches with offsets in [Start, End). LogStart is the partition's log start offset in the
+	// newest entry. Start is Base.End, where the restore point ends. If the partition has deleted its records beyond
+	// that offset, Start is LogStart instead.
 	Start, End, LogStart kafka.Offset
 	// KnownEnd is the offset up to which the partition is known to have had records.
 	KnownEnd kafka.Offset

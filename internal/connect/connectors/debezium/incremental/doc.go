@@ -2,8 +2,13 @@
 // in the stream of changes. It is a core: it does no I/O, and knows no database. Plan is the part that is stored in
 // offsets, and Scheduler adds the order of the rows.
 //
-// A snapshot reads a table in chunks, in the order of a unique key. Each chunk comes from one consistent view of the
-// database, which includes some transactions and lacks the others. Two rules place the chunk in the stream:
+// The stream is the sequence of change events from the database's log. A table has a gap if the stream may have missed
+// some of its changes, for example while the table was not captured. A snapshot delivers the current rows again, but
+// not the missed deletes. The gap is therefore reported until an operator acknowledges it.
+//
+// A snapshot reads a table in chunks, in the order of a unique key. Each chunk comes from one view, which is the state
+// of the database that one consistent read sees. A view includes some transactions and lacks the others. Two rules
+// place the chunk in the stream:
 //
 //  1. The view must include every transaction that the stream has begun to deliver. A server can stream a transaction
 //     before its readers see it. Scheduler therefore remembers these transactions, and rejects a view that lacks one.

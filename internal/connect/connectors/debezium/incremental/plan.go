@@ -212,8 +212,11 @@ func (p *Plan) AddDrift(name string, drift Drift) {
 	}
 }
 
-// Observe schedules a snapshot of each table that has been added to the stream, or whose stream has had a gap. The
-// first survey only records the tables, because the offset then comes from a program that has kept no plan.
+// Observe updates the plan from a description of the captured tables. It schedules a snapshot of a table whose rows the
+// stream may lack, because the table is new to the stream or because some of its changes may have been missed.
+//
+// The first Survey of a plan schedules no snapshot, and only records the tables. The stored offset then comes from a
+// program that has kept no plan, so the tables are not known to be new.
 func (p *Plan) Observe(s Survey) {
 	isFirst, hasSameSelection := p.header.Selection == "", p.header.Selection == s.Selection
 	p.header.Selection = s.Selection
@@ -307,14 +310,16 @@ func (p *Plan) Request(name, condition string) error {
 	return nil
 }
 
-// Stop cancels the snapshot of a streamed table, and acknowledges its gap.
+// Stop cancels the snapshot of a streamed table. It also clears Table.HasGap, which is how an operator acknowledges
+// that changes may have been missed.
 func (p *Plan) Stop(name string) {
 	if old := p.tables[name]; old.Turn > 0 || old.HasGap {
 		p.put(name, Table{Identity: old.Identity, Version: old.Version})
 	}
 }
 
-// StopAll cancels all snapshots. It acknowledges no gap.
+// StopAll cancels all pending snapshots. Unlike Stop, it leaves Table.HasGap set, so Gaps still lists the tables that
+// may have missed changes.
 func (p *Plan) StopAll() {
 	for len(p.queue) > 0 {
 		p.finish(p.queue[0])

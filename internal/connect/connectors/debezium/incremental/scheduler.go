@@ -34,11 +34,12 @@ type Job struct {
 	IsFirst bool
 }
 
-// Chunk holds rows from one view of the database.
+// Chunk holds rows from one view, which is the state of the database that one consistent read has seen.
 type Chunk[T any] struct {
 	// Includes reports whether the view includes a transaction. If that is uncertain, it must return false.
 	Includes func(T) bool
-	// IsReached reports whether the stream has caught up with the view.
+	// IsReached reports whether the stream has reached the position that the database's log had when the rows were
+	// read.
 	IsReached func() bool
 	// Position returns the position of the stream, for Plan.ContinueAt. It is nil if the stream has the statements that
 	// change rows without events, because repeating such a statement schedules its snapshot again.
