@@ -176,6 +176,10 @@ func TestRecordIsDeliveredWhenItIsDue(t *testing.T) {
 		if _, atMs := f.received(); atMs[1] != dueMs {
 			t.Errorf("the record is late by %d ms", atMs[1]-dueMs)
 		}
+		// Each delivery adds a receipt and an outbox to the five records, and an empty outbox follows the last one.
+		if end := f.replica.Log().LogEndOffset(); end != 10 {
+			t.Errorf("the delay topic has %d records, want 10", end)
+		}
 		status := f.status(true)
 		if status.Delivered != 2 || status.Replaced != 1 || status.Canceled != 1 || status.Waiting != 0 {
 			t.Errorf("got the status %+v", status)

@@ -50,8 +50,10 @@ func TestFailbackKeepsOnlyTheRecordsThatTheSourceIsKnownToHave(t *testing.T) {
 			settings: compacted, change: func(p *probe) { p.retention.compacts = true },
 			want: decision{6, 6, 1, false, true},
 		},
-		"compaction in a mirror": {settings: compacted, state: mirrortag.Mirroring, want: decision{6, 6, 1, false, true}},
-		"a tier":                 {settings: tiered, want: decision{6, 6, 1, false, false}},
+		"compaction in a mirror": {
+			settings: compacted, state: mirrortag.Mirroring, want: decision{6, 6, 1, false, true},
+		},
+		"a tier": {settings: tiered, want: decision{6, 6, 1, false, false}},
 		"a tier with the source's epoch": {
 			settings: tiered, change: func(p *probe) { p.route.epoch = 3 }, want: decision{6, 6, 1, true, false},
 		},
@@ -125,7 +127,8 @@ func TestTopicIsCopiedAgainUnlessItIsRelatedToTheSource(t *testing.T) {
 		"no evidence":         {sourceID: "other"},
 		"one refuted batch":   {sourceID: "other", evidence: Comparison{IsRefuted: true}},
 	} {
-		second := Comparison{PartitionDifference: mirrortag.PartitionDifference{Partition: 1, Start: 2, Common: 6, End: 6}}
+		var second Comparison
+		second.PartitionDifference = mirrortag.PartitionDifference{Partition: 1, Start: 2, Common: 6, End: 6}
 		state := metadata.MirroredTopic{SourceID: "former"}
 		d := differenceOf(topic, state, test.sourceID, []Comparison{second, test.evidence})
 		got := d.Partitions[1]
@@ -139,7 +142,9 @@ func TestTopicIsCopiedAgainUnlessItIsRelatedToTheSource(t *testing.T) {
 
 func TestOnePartitionDecidesForItsTopic(t *testing.T) {
 	topic := &metadata.Topic{Name: "a"}
-	for state, isOriginal := range map[mirrortag.State]bool{"": true, mirrortag.Stopped: true, mirrortag.Frozen: false} {
+	for state, isOriginal := range map[mirrortag.State]bool{
+		"": true, mirrortag.Stopped: true, mirrortag.Frozen: false,
+	} {
 		partitions := []Comparison{{IsOriginal: true, Recopy: "reason", ExpiredBeforeMs: 7}, {}}
 		partitions[1].Partition = 1
 		d := differenceOf(topic, metadata.MirroredTopic{State: state}, topic.ID.String(), partitions)

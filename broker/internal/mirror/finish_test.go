@@ -43,11 +43,13 @@ func TestGroupsAreLimitedToTheOffsetsFromWhichRecordsWillBeNew(t *testing.T) {
 		emptied  []int32
 	}{
 		{from: mirrortag.Stopping, to: mirrortag.Stopped, limits: []kafka.Offset{5, 6}},
-		{mirrortag.Truncating, mirrortag.Mirroring, metadata.MirrorDetails{TruncateTo: truncateTo}, truncateTo, []int32{1}},
 		{
-			mirrortag.Truncating, mirrortag.Mirroring,
-			metadata.MirrorDetails{TruncateTo: truncateTo, OffsetLimits: []kafka.Offset{1, 2}},
-			[]kafka.Offset{1, 2}, []int32{1},
+			from: mirrortag.Truncating, to: mirrortag.Mirroring, limits: truncateTo, emptied: []int32{1},
+			details: metadata.MirrorDetails{TruncateTo: truncateTo},
+		},
+		{
+			from: mirrortag.Truncating, to: mirrortag.Mirroring, limits: []kafka.Offset{1, 2}, emptied: []int32{1},
+			details: metadata.MirrorDetails{TruncateTo: truncateTo, OffsetLimits: []kafka.Offset{1, 2}},
 		},
 	} {
 		status := statusWith(t, test.from, &test.details,

@@ -68,7 +68,8 @@ func TestCopiedOffsetStaysWithinTheLocalLog(t *testing.T) {
 			status: statusWith(t, mirrortag.Mirroring, nil, PartitionStatus{Partition: test.partition}),
 			ends:   map[kafka.TopicPartition]*probe{{Topic: "a"}: {err: test.endErr}},
 		}
-		g := &sourceGroup{Group: new(client.Group), offsets: []kadm.Offset{{Topic: "a", At: test.at, LeaderEpoch: epoch}}}
+		offset := kadm.Offset{Topic: "a", At: test.at, LeaderEpoch: epoch}
+		g := &sourceGroup{Group: new(client.Group), offsets: []kadm.Offset{offset}}
 		if test.isShare {
 			g.Type = client.ShareGroup
 		}

@@ -234,7 +234,7 @@ func (c *cluster) checkStore() {
 	}
 }
 
-// round runs one round. It calls proceed between any two steps, and gives the round up if the result is false.
+// round runs one round. It calls proceed between any two steps, and abandons the round if the result is false.
 func (c *cluster) round(proceed func() bool) {
 	c.hasMoved = false
 	isFreeOfLoss := !c.mayLoseData && len(c.journal) == 0
