@@ -36,6 +36,7 @@ linters:
             - "**/broker/internal/replica/partition/*.go"
             - "**/broker/internal/replica/order/*.go"
             - "**/broker/internal/storage/compaction/*.go"
+            - "**/broker/internal/remote/diskless/gc/*.go"
             - "**/broker/internal/coordinator/share/sharestate/*.go"
             - "**/broker/internal/coordinator/share/sharepartition/*.go"
             - "**/broker/internal/kraft/controller/*.go"
