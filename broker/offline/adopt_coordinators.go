@@ -47,7 +47,8 @@ func (a *Adoption) inferPartitionCount(ctx context.Context, t *AdoptedTopic) err
 			}
 		}
 		if matches > bestMatches {
-			t.Partitions, bestMatches = n, matches
+			t.Partitions = n
+			bestMatches = matches
 		}
 		if matches == len(partitionOf) {
 			break

@@ -49,7 +49,8 @@ func (m *metadataReader) load(ctx context.Context) (*loadedMetadata, error) {
 			return nil, err
 		}
 		if err == nil {
-			l.image, l.snapshot = image, path
+			l.image = image
+			l.snapshot = path
 			break
 		}
 	}
@@ -194,7 +195,8 @@ func (m *metadataReader) replayLog(ctx context.Context, l *loadedMetadata) error
 					withPosition(b.position).withOffset(int64(start)))
 				return errUnreadableMetadata
 			}
-			next, epoch = v2.NextOffset(), v2.LeaderEpoch()
+			next = v2.NextOffset()
+			epoch = v2.LeaderEpoch()
 			if v2.IsControl() {
 				return nil
 			}

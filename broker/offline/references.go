@@ -48,7 +48,8 @@ func firstReference(fsys vfs.FS, path string) (position int64, offset kafka.Offs
 	w := walker{window: win, report: func(*Finding) {}}
 	err = w.walk(context.Background(), func(b *batch) error {
 		if position < 0 && b.isReference() {
-			position, offset = b.position, b.Offset
+			position = b.position
+			offset = b.Offset
 		}
 		return nil
 	})

@@ -142,7 +142,8 @@ func findRepairs(ctx context.Context, fsys vfs.FS, dirs []string) ([]*Repair, er
 			if err != nil {
 				return nil, err
 			}
-			d.clean, d.offsets = whole.clean, whole.offsets
+			d.clean = whole.clean
+			d.offsets = whole.offsets
 		}
 		for _, f := range d.partitionDirs {
 			if f.state != storage.DirOK || f.unfinished {
@@ -291,7 +292,8 @@ func (s *segmentRepairer) read(ctx context.Context, fsys vfs.FS) error {
 	defer win.close()
 	w := walker{window: win}
 	for s.end < w.size {
-		w.position, w.next = s.end, s.next
+		w.position = s.end
+		w.next = s.next
 		b, problem, err := w.read()
 		if err != nil {
 			return err
@@ -379,7 +381,8 @@ func (s *segmentRepairer) addBatch(b *batch) bool {
 		if s.lost || bits.OnesCount64(uint64(whole.BaseOffset()^s.next)) != 1 {
 			return false
 		}
-		whole, changed = whole.Clone(), true
+		whole = whole.Clone()
+		changed = true
 		whole.SetBaseOffset(s.next)
 	}
 	s.gapBatch = nil

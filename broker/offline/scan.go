@@ -238,7 +238,8 @@ func (f *partitionDir) addFile(name string, size int64, segments map[kafka.Offse
 	}
 	switch suffix {
 	case segment.LogSuffix:
-		s.log, s.size = true, size
+		s.log = true
+		s.size = size
 	case segment.IndexSuffix:
 		s.index = size
 	case segment.TimeIndexSuffix:

@@ -182,7 +182,8 @@ func (v *verifier) checkOwners() {
 		}
 		ids[d.meta.DirectoryID] = d
 		if first == nil {
-			first, v.node = d, d.meta.NodeID
+			first = d
+			v.node = d.meta.NodeID
 			continue
 		}
 		if d.meta.NodeID != first.meta.NodeID || d.meta.ClusterID != first.meta.ClusterID {
@@ -242,7 +243,8 @@ func (v *verifier) verifyPartitions(ctx context.Context) error {
 			}
 		}
 	}
-	v.summary.Partitions, v.total.TotalPartitions = len(all), len(all)
+	v.summary.Partitions = len(all)
+	v.total.TotalPartitions = len(all)
 	jobs := make(chan *partitionDir)
 	errs := make(chan error, maxVerifiers)
 	workers := min(maxVerifiers, runtime.GOMAXPROCS(0))

@@ -42,7 +42,8 @@ func (s *segmentCheck) openIndex(suffix string, width int, size int64) indexCurs
 		s.report(newFinding(codeUnreadable, x.path, "%v", err))
 		return x
 	}
-	x.window, x.broken = win, false
+	x.window = win
+	x.broken = false
 	if rest := win.size % int64(width); rest != 0 {
 		s.report(newFinding(codeIndexSize, x.path, "the size of %d bytes is not a multiple of the entry size %d",
 			win.size, width).withPosition(win.size - rest))

@@ -235,7 +235,8 @@ func (c *partitionCheck) checkEpoch(path string, b *batch, v2 record.Batch, need
 	known, start := kafka.NoLeaderEpoch, noOffset
 	for _, e := range c.epochs {
 		if kafka.Offset(e.StartOffset) <= v2.BaseOffset() {
-			known, start = kafka.LeaderEpoch(e.Epoch), kafka.Offset(e.StartOffset)
+			known = kafka.LeaderEpoch(e.Epoch)
+			start = kafka.Offset(e.StartOffset)
 		}
 	}
 	switch {
@@ -320,7 +321,8 @@ type segmentCheck struct {
 // markUnreadable records that the bytes from position on cannot be read.
 func (s *segmentCheck) markUnreadable(position int64) {
 	s.lostFrom = min(s.lostFrom, position)
-	s.lost, s.damaged = true, true
+	s.lost = true
+	s.damaged = true
 }
 
 // reportBytes reports a finding about bytes of a .log file that do not form a batch.
@@ -345,7 +347,8 @@ func (s *segmentCheck) checkBatch(b *batch) {
 	s.lostFrom = math.MaxInt64
 	if !b.isValid() {
 		s.report(newChecksumFinding(s.file, b))
-		s.lost, s.damaged = true, true
+		s.lost = true
+		s.damaged = true
 		return
 	}
 	if b.Magic != record.Magic {
@@ -353,7 +356,8 @@ func (s *segmentCheck) checkBatch(b *batch) {
 			s.report(newFinding(codeOldMagic, s.file, "magic %d", b.Magic).withPosition(b.position).
 				withOffset(int64(b.Offset)))
 		}
-		s.oldFormat, s.damaged = true, true
+		s.oldFormat = true
+		s.damaged = true
 		s.next = b.Offset + 1
 		return
 	}
@@ -363,7 +367,8 @@ func (s *segmentCheck) checkBatch(b *batch) {
 		if err := v2.Check(); err != nil {
 			s.report(newFinding(codeBatchHeader, s.file, "%s", errorReason(err)).withPosition(b.position).
 				withOffset(int64(b.Offset)))
-			s.lost, s.damaged = true, true
+			s.lost = true
+			s.damaged = true
 			return
 		}
 	}
@@ -420,7 +425,8 @@ func (s *segmentCheck) checkRecords(b *batch, v2 record.Batch) {
 				v2.Offset(&r), v2.BaseOffset()+kafka.Offset(last)), &r).withSeverity(Warning))
 			dense = false
 		}
-		last, largest = r.OffsetDelta, max(largest, v2.Timestamp(&r))
+		last = r.OffsetDelta
+		largest = max(largest, v2.Timestamp(&r))
 		count++
 		s.checkDecodable(b, v2, &r)
 	}

@@ -61,7 +61,8 @@ func (w *window) bytesAt(position int64, n int) ([]byte, error) {
 	if cap(w.buf) < want || cap(w.buf) > 4*windowBytes && want <= windowBytes {
 		w.buf = make([]byte, max(want, int(min(windowBytes, w.size))))
 	}
-	w.start, w.buf = position, w.buf[:want]
+	w.start = position
+	w.buf = w.buf[:want]
 	got, err := w.file.ReadAt(w.buf, position)
 	w.buf = w.buf[:got]
 	if w.onRead != nil {

@@ -101,14 +101,16 @@ func (a *assembler) connect(n *Node, role Role, topic string) *Edge {
 	}
 	from, to := n, t
 	if role == Reads {
-		from, to = t, n
+		from = t
+		to = n
 	}
 	e := a.edges[[2]*Node{from, to}]
 	if e == nil {
 		e = &Edge{From: from.ID, To: to.ID, Traffic: Traffic{Role: role}, from: from, to: to}
 		a.edges[[2]*Node{from, to}] = e
 		a.graph.Edges = append(a.graph.Edges, e)
-		from.out, to.in = append(from.out, e), append(to.in, e)
+		from.out = append(from.out, e)
+		to.in = append(to.in, e)
 		t.IsInternal = t.IsInternal || role == State
 	}
 	return e
@@ -138,7 +140,8 @@ func (a *assembler) addQuery(q query) {
 		a.owners[q.Group] = n
 	}
 	if d.NextGroup != "" {
-		a.owners[d.NextGroup], a.nextGroups[d.NextGroup] = n, true
+		a.owners[d.NextGroup] = n
+		a.nextGroups[d.NextGroup] = true
 	}
 }
 
@@ -154,7 +157,8 @@ func (a *assembler) addTable(t admin.Table) {
 	}
 	e := a.connect(n, Reads, t.Topic)
 	if !t.IsPartial {
-		e.Lag, e.LagMs = &t.LagRecords, t.LagMs
+		e.Lag = &t.LagRecords
+		e.LagMs = t.LagMs
 	}
 	if t.LagMs > maxTableLag.Milliseconds() {
 		e.Problems = append(e.Problems, behindBy(t.LagMs))
@@ -175,7 +179,8 @@ func (a *assembler) addDelay(d admin.DelayTopic) {
 	} else if d.Unindexed > 0 {
 		n.Detail = "up to " + human.Count(d.Waiting+d.Unindexed, "waiting record")
 	}
-	n.IsFailed, n.Problems = len(d.Problems) > 0, d.Problems
+	n.IsFailed = len(d.Problems) > 0
+	n.Problems = d.Problems
 	a.connect(n, Reads, d.Topic)
 	a.connect(n, Writes, d.Target)
 }

@@ -56,7 +56,8 @@ func (a *assembler) addConnector(name string, c connector) {
 	}
 	role, topics := Writes, c.activeTopics
 	if c.isSink() {
-		role, topics = Reads, slices.Concat(topics, c.listedTopics())
+		role = Reads
+		topics = slices.Concat(topics, c.listedTopics())
 		a.owners[cmp.Or(c.setting("consumer.override.group.id"), "connect-"+name)] = n
 	} else if len(topics) == 0 {
 		topics = []string{c.setting("topic"), c.setting("kafka.topic")} // The source has not written yet.

@@ -101,7 +101,8 @@ type query struct {
 // Gather returns the data flow as the user sees it. It fails only if the topics cannot be listed, or if ctx ends.
 func Gather(ctx context.Context, sources Sources, now time.Time) (*Graph, error) {
 	g := &gatherer{Sources: sources}
-	g.now, g.Timeout = now, cmp.Or(g.Timeout, defaultTimeout)
+	g.now = now
+	g.Timeout = cmp.Or(g.Timeout, defaultTimeout)
 	if err := g.askBrokers(ctx); err != nil {
 		return nil, err
 	}

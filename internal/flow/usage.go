@@ -67,7 +67,8 @@ func (g *Graph) impact(
 	for _, u := range uses {
 		phrase, stops := effect(u)
 		if phrase != "" {
-			phrases, isNamed[u.Node] = append(phrases, phrase), true
+			phrases = append(phrases, phrase)
+			isNamed[u.Node] = true
 		}
 		if stops {
 			broken = append(broken, u.Node)

@@ -70,7 +70,8 @@ func (g *Graph) View(f Filter) *View {
 		if f.MaxNodes > 0 && (len(v.Nodes) == f.MaxNodes || edges+added > edgesPerNode*f.MaxNodes) {
 			continue
 		}
-		isShown[n], edges = true, edges+added
+		isShown[n] = true
+		edges += added
 		v.Nodes = append(v.Nodes, ViewNode{Node: n})
 	}
 	v.Omitted = len(selected) - len(v.Nodes)
@@ -167,7 +168,8 @@ func (s selector) expand(seeds []*Node, fanOut int) (nodes []*Node) {
 	isAdded := map[*Node]bool{}
 	add := func(n *Node) {
 		if !isAdded[n] {
-			isAdded[n], nodes = true, append(nodes, n)
+			isAdded[n] = true
+			nodes = append(nodes, n)
 		}
 	}
 	// The first seeds get their places now, so that the surroundings of one cannot displace all the others.

@@ -114,7 +114,8 @@ func (d *differ) connector(c Connector) {
 	change := Change{Action: Update, Kind: Connectors, Resource: "connector " + c.Name, at: c.at, phase: connectorPhase}
 	have := d.have.connectors[c.Name]
 	if have == nil {
-		change.Action, have = Create, &connectorState{config: map[string]string{"name": c.Name}}
+		change.Action = Create
+		have = &connectorState{config: map[string]string{"name": c.Name}}
 	}
 	c.values = maps.Clone(c.values)
 	if !d.keepUnsetSecrets(change.Resource, c.SecretEnv, c.values, have.config) {

@@ -49,7 +49,8 @@ func (m *Manifest) Only(sections []Kind) *Manifest {
 		case Connectors:
 			only.Connectors = m.Connectors
 		case SQL:
-			only.SQL, only.skippedSQL = m.SQL, nil
+			only.SQL = m.SQL
+			only.skippedSQL = nil
 		case Mirrors:
 			only.Mirrors = m.Mirrors
 		}

@@ -80,7 +80,8 @@ func (d *differ) followSource(t Topic, have *topicState) Topic {
 	}
 	var ignored []string
 	if mirrored.isReadOnly && t.Partitions > 0 && t.Partitions != have.Partitions {
-		ignored, t.Partitions = append(ignored, "partitions"), 0
+		ignored = append(ignored, "partitions")
+		t.Partitions = 0
 	}
 	settings := Settings{}
 	for key, value := range have.settings.values {

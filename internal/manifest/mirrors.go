@@ -85,7 +85,8 @@ func (c *Cluster) readMirrors(ctx context.Context, s *state) error {
 }
 
 func (s *state) setMirrors(mirrors ...mirrortag.Mirror) {
-	s.mirrors, s.mirrored = map[string]*mirrorState{}, map[string]mirroredTopic{}
+	s.mirrors = map[string]*mirrorState{}
+	s.mirrored = map[string]mirroredTopic{}
 	for _, m := range mirrors {
 		s.mirrors[m.Spec.Name] = &mirrorState{Mirror: m}
 		for _, t := range m.Topics {
@@ -109,7 +110,8 @@ func (c *Cluster) compareSources(ctx context.Context, s *state, declared []Mirro
 		case err != nil:
 			return fmt.Errorf("compare the secrets of mirror %s: %w", m.Name, err)
 		}
-		have.changedKeys, have.isCompared = keys, true
+		have.changedKeys = keys
+		have.isCompared = true
 	}
 	return nil
 }
@@ -156,7 +158,8 @@ func (d *differ) mirror(m Mirror) {
 	change := Change{Action: Update, Kind: Mirrors, Resource: "mirror " + m.Name, at: m.at, phase: mirrorPhase}
 	have := d.have.mirrors[m.Name]
 	if have == nil {
-		change.Action, have = Create, new(mirrorState)
+		change.Action = Create
+		have = new(mirrorState)
 		d.checkNewMirror(m)
 	}
 	m.spec.Source = maps.Clone(m.spec.Source)

@@ -127,7 +127,8 @@ func (c *Cluster) readSQLDefinitions(ctx context.Context, s *state) error {
 		if err != nil {
 			return fmt.Errorf("read the SQL definition %q: %w", row, err)
 		}
-		s.sql.definitions, s.sql.existing[e.sqlName] = append(s.sql.definitions, e.definition), e
+		s.sql.definitions = append(s.sql.definitions, e.definition)
+		s.sql.existing[e.sqlName] = e
 	}
 	s.sql.definitions = inDependencyOrder(s.sql.definitions)
 	return nil
@@ -314,10 +315,12 @@ func (s *sqlDiffer) definition(want *definition) {
 		}
 		return
 	case exists:
-		change.Action, run.text = Update, want.replacement
+		change.Action = Update
+		run.text = want.replacement
 	}
 	run.canValidate = s.canValidate(want)
-	s.changed[want.sqlName], change.op = want, run
+	s.changed[want.sqlName] = want
+	change.op = run
 	s.differ.plan(change)
 }
 

@@ -130,7 +130,8 @@ func (p *parser) script(text string, start Position, properties map[string]strin
 				p.add(atLine(piece.Line), err)
 				continue
 			}
-			d.at, d.properties = atLine(piece.Line), maps.Clone(properties)
+			d.at = atLine(piece.Line)
+			d.properties = maps.Clone(properties)
 			if p.declare(d.description(), d.at) {
 				definitions = append(definitions, d)
 			}
@@ -194,7 +195,9 @@ func newDefinition(text string, tree syntax.Statement) (*definition, error) {
 		d.useQuery(s.Query)
 		d.with = s.With
 	case *syntax.CreateType:
-		d.sqlName, d.kind, s.IfNotExists = sqlName{typeNamespace, s.Name.Name}, typeNamespace, false
+		d.sqlName = sqlName{typeNamespace, s.Name.Name}
+		d.kind = typeNamespace
+		s.IfNotExists = false
 		d.useTypes(s.Type)
 	case *syntax.InsertSelect:
 		i := slices.IndexFunc(s.With, syntax.Property.IsQueryID)
@@ -203,7 +206,8 @@ func newDefinition(text string, tree syntax.Statement) (*definition, error) {
 			return nil, sqlError("the query that inserts into "+s.Target.Name+" has no name",
 				"add WITH (QUERY_ID='NAME') before SELECT")
 		}
-		d.sqlName, d.kind = sqlName{queryNamespace, strings.ToUpper(s.With[i].Value.Value)}, queryNamespace
+		d.sqlName = sqlName{queryNamespace, strings.ToUpper(s.With[i].Value.Value)}
+		d.kind = queryNamespace
 		d.uses = append(d.uses, sqlName{sourceNamespace, s.Target.Name})
 		d.useQuery(s.Query)
 		s.With = slices.Delete(s.With, i, i+1)

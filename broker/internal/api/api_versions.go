@@ -36,7 +36,8 @@ func (v *apiVersions) ApiVersions(
 		version, user := usertag.Cut(req.ClientSoftwareVersion)
 		name, isBackground := strings.CutSuffix(req.ClientSoftwareName, extension.BackgroundSuffix)
 		rc.Conn.SetSoftware(name, version)
-		rc.Conn.ClaimedUser, rc.Conn.ClaimsBackground = user, isBackground
+		rc.Conn.ClaimedUser = user
+		rc.Conn.ClaimsBackground = isBackground
 	}
 	resp := req.ResponseKind().(*kmsg.ApiVersionsResponse)
 	listener := Broker

@@ -174,7 +174,8 @@ func (m *Manager) admit(c *Client, decide func(*pacer, time.Time) error) (subscr
 	}
 	if in.subscriptionID != s.id || in.Client != *c {
 		// As in Kafka, a client that has reconnected does not have to wait for the rest of its telemetry push interval.
-		in.Client, in.pacer = *c, pacer{subscriptionID: s.id, interval: s.interval}
+		in.Client = *c
+		in.pacer = pacer{subscriptionID: s.id, interval: s.interval}
 	}
 	err := decide(&in.pacer, now)
 	in.expires = now.Add(max(minInstanceTTL, 3*s.interval))

@@ -47,7 +47,8 @@ func seriesOf(data *otlp.MetricsData, c *Client, limit int) (all []Series, omitt
 		}
 		s.Labels = append(s.Labels, "client_id", "client_instance_id")
 		s.Values = append(s.Values, c.ID, instanceID)
-		seen[key], all = true, append(all, s)
+		seen[key] = true
+		all = append(all, s)
 		return true
 	}
 	for _, r := range data.ResourceMetrics {

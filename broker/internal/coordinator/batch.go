@@ -183,7 +183,8 @@ func (p *partition[S, R]) beginBatch(now time.Time, producer Producer) {
 	o.Codec = p.rt.settings().Compression
 	o.BaseSequence = 0 // Kafka also uses base sequence 0 for batches without a producer ID.
 	if producer != NoProducer {
-		o.ProducerID, o.ProducerEpoch = producer.ID, producer.Epoch
+		o.ProducerID = producer.ID
+		o.ProducerEpoch = producer.Epoch
 		o.Transactional = true
 	}
 	p.batch.builder.Reset(o)

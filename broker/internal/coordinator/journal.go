@@ -70,7 +70,8 @@ func (e *entry[K, V]) swap() {
 	} else {
 		delete(e.of, e.key)
 	}
-	e.value, e.present = value, present
+	e.value = value
+	e.present = present
 }
 
 // Len returns the number of uncommitted changes.

@@ -82,7 +82,8 @@ func (p *partition[S, R]) finishLoad(now time.Time, l *loader[S, R], err error, 
 	p.rt.recordLoadTime(max(now.Sub(start), 0))
 	p.loadRetries = 0
 	p.state = active
-	p.shard, p.env = l.shard, l.env
+	p.shard = l.shard
+	p.env = l.env
 	p.env.Journal.disabled = false
 	p.lastWritten = l.end
 	p.resetBatch()

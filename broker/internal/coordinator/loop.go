@@ -88,7 +88,8 @@ func (l *loop[S, R]) tick(now, cutoff time.Time) (next time.Time, scheduled bool
 	for _, p := range l.partitions {
 		at, ok := p.tick(now, cutoff)
 		if ok && (!scheduled || at.Before(next)) {
-			next, scheduled = at, true
+			next = at
+			scheduled = true
 		}
 	}
 	return next, scheduled

@@ -170,7 +170,8 @@ func (p *partition[S, R]) dropShard(now time.Time, err error) {
 	}
 	_ = p.recoverPanic(func() { p.shard.Unloaded(now, err) })
 	var none S
-	p.shard, p.env = none, Env{}
+	p.shard = none
+	p.env = Env{}
 }
 
 // recoverPanic calls shard code and converts a panic into an error. A bug in a shard then fails one operation instead
@@ -352,7 +353,8 @@ func (p *partition[S, R]) tick(now, cutoff time.Time) (next time.Time, scheduled
 func (p *partition[S, R]) nextTickTime() (next time.Time, scheduled bool) {
 	earliest := func(at time.Time) {
 		if !scheduled || at.Before(next) {
-			next, scheduled = at, true
+			next = at
+			scheduled = true
 		}
 	}
 	if p.state != active {

@@ -41,7 +41,8 @@ func (t *Timers) Set(key TimerKey, now time.Time, after time.Duration) {
 	at := now.Add(max(after, minTimer))
 	t.order++
 	if x, ok := t.byKey[key]; ok {
-		x.at, x.order = at, t.order
+		x.at = at
+		x.order = t.order
 		heap.Fix(&t.heap, x.index)
 		return
 	}

@@ -38,7 +38,8 @@ func maxDeliveryBytes(source, target *config.Topic) int {
 
 // targetOf returns the settings of a target and its number of partitions, or why it cannot receive records.
 func (s *Service) targetOf(name string) (c *config.Topic, partitions int32, err error) {
-	c, partitions = s.opts.TopicConfig(name), s.numPartitions(name)
+	c = s.opts.TopicConfig(name)
+	partitions = s.numPartitions(name)
 	switch {
 	case partitions == 0:
 		err = fmt.Errorf("the target %s does not exist: create it with moldau.queue.enable=true", name)

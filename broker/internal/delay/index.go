@@ -68,7 +68,8 @@ func (x *index) closeLocked() {
 	if x.store != nil {
 		x.store.Close()
 	}
-	x.store, x.schedule = nil, nil
+	x.store = nil
+	x.schedule = nil
 	atomicptr.Store(&x.position, &schedule.Position{})
 }
 

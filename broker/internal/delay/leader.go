@@ -129,7 +129,8 @@ func (l *leader) beginRound(s *schedule.Schedule, epoch kafka.LeaderEpoch) {
 		l.epoch, l.producer = epoch, successor(cmp.Or(s.Outbox, l.initial).ProducerID)
 		atomicptr.Store(&l.sent, nil)
 	}
-	s.Replaced, s.Canceled = 0, 0
+	s.Replaced = 0
+	s.Canceled = 0
 	l.mismatch = DeliveryResult{}
 }
 
@@ -193,9 +194,11 @@ func (l *leader) send(o *schedule.Outbox, now time.Time) error {
 // producer ID.
 func (l *leader) restart(o schedule.Outbox, result DeliveryResult) error {
 	l.producer = successor(max(o.ProducerID, result.Latest))
-	o.ProducerID, o.Sequence = l.producer, 0
+	o.ProducerID = l.producer
+	o.Sequence = 0
 	if result.Surplus > 0 && result.Missing == 0 {
-		o.Messages, o.Count = nil, 0
+		o.Messages = nil
+		o.Count = 0
 	}
 	if err := l.replica.AppendInEpoch(o.Record(), l.epoch); err != nil {
 		return err
@@ -259,7 +262,8 @@ func (s *Service) Receive(ctx context.Context, d Delivery) (DeliveryResult, erro
 func (d *Delivery) compareWith(target *storage.Log) (result DeliveryResult) {
 	next, isKnown := target.NextSequence(d.ProducerID, 0)
 	if isKnown || target.LogStartOffset() == 0 { // A replica may never have had the records of an unknown producer.
-		result.Missing, result.Surplus = int64(max(0, d.Sequence-next)), int64(max(0, next-d.Sequence-d.Count))
+		result.Missing = int64(max(0, d.Sequence-next))
+		result.Surplus = int64(max(0, next-d.Sequence-d.Count))
 	}
 	if !d.IsTakeover {
 		return result

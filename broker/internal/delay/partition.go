@@ -128,11 +128,13 @@ func (p *partition) status(mayDescribeTarget bool) delaytag.PartitionStatus {
 		Unindexed: int64(p.replica.Log().HighWatermark()), ClockOffsetMs: p.service.ClockOffset().Milliseconds(),
 	}
 	_ = p.view(func(s *schedule.Schedule) { // An error that lasts becomes the problem.
-		status.Waiting, status.Unindexed = s.Waiting, max(0, status.Unindexed-int64(s.Next))
+		status.Waiting = s.Waiting
+		status.Unindexed = max(0, status.Unindexed-int64(s.Next))
 		dueMs, ok := s.NextDue(math.MaxInt64)
 		if o := s.Outbox; o != nil && o.Count > 0 && o != atomicptr.Load(&p.sent) {
 			status.Waiting += int64(o.Count)
-			dueMs, ok = o.DueMs, true
+			dueMs = o.DueMs
+			ok = true
 		}
 		if ok {
 			status.NextDue = time.UnixMilli(dueMs).UTC()
@@ -173,7 +175,8 @@ func (s *Service) List(ctx context.Context, args delaytag.ListArgs) (page delayt
 				page.Next = bytes.Clone(e.Cursor)
 				break
 			}
-			page.Records, size = append(page.Records, describe(e)), size+len(e.Message)
+			page.Records = append(page.Records, describe(e))
+			size += len(e.Message)
 		}
 	})
 	return page, err
@@ -208,7 +211,8 @@ func (s *Service) awaitIndex(ctx context.Context, tp kafka.TopicPartition) (*par
 func describe(e schedule.Entry) delaytag.Record {
 	d := delaytag.Record{Offset: int64(e.Offset), Due: time.UnixMilli(e.DueMs).UTC()}
 	for r := range schedule.Messages(bytes.Clone(e.Message)).All() {
-		d.Key, d.Value = r.Key, r.Value
+		d.Key = r.Key
+		d.Value = r.Value
 		for _, h := range r.Headers {
 			d.Headers = append(d.Headers, delaytag.Header(h))
 		}

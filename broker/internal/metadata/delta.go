@@ -163,7 +163,8 @@ func (d *Delta) end() error {
 	}
 	changed := d.before.changes
 	changed.merge(&d.changes)
-	d.changes, d.before = changed, nil
+	d.changes = changed
+	d.before = nil
 	return nil
 }
 
@@ -172,7 +173,8 @@ func (d *Delta) abort() error {
 		return errNoTransaction
 	}
 	d.freeze()
-	d.next, d.changes = d.before.state, d.before.changes
+	d.next = d.before.state
+	d.changes = d.before.changes
 	d.before = nil
 	return nil
 }

@@ -81,7 +81,8 @@ func (im *Image) InTransaction() bool { return im.txn != nil }
 // without metadata records.
 func (im *Image) At(offset kafka.Offset, epoch kafka.LeaderEpoch) *Image {
 	next := *im
-	next.offset, next.epoch = offset, epoch
+	next.offset = offset
+	next.epoch = epoch
 	return &next
 }
 

@@ -58,7 +58,8 @@ const documentResourcePrefix, documentMarkPrefix = "-1:", "moldau.document:"
 func documentToMark(r ConfigRecord) ConfigRecord {
 	document, ok := strings.CutPrefix(r.ResourceName, documentResourcePrefix)
 	if ok && r.ResourceType == ResourceBroker && !strings.Contains(r.Name, ":") {
-		r.ResourceName, r.Name = markResource.Name, documentMarkPrefix+r.Name+":"+document
+		r.ResourceName = markResource.Name
+		r.Name = documentMarkPrefix + r.Name + ":" + document
 	}
 	return r
 }
@@ -67,7 +68,8 @@ func documentToMark(r ConfigRecord) ConfigRecord {
 func markToDocument(r ConfigRecord) ConfigRecord {
 	rest, hasPrefix := strings.CutPrefix(r.Name, documentMarkPrefix)
 	if part, document, ok := strings.Cut(rest, ":"); ok && hasPrefix && r.IsMark() {
-		r.ResourceName, r.Name = documentResourcePrefix+document, part
+		r.ResourceName = documentResourcePrefix + document
+		r.Name = part
 	}
 	return r
 }

@@ -225,7 +225,8 @@ func documentRecords[T any](im *Image, d documents, name string, value *T) (reco
 			for n < len(text) && !utf8.RuneStart(text[n]) {
 				n--
 			}
-			r.Value, text = new(string(text[:n])), text[n:]
+			r.Value = new(string(text[:n]))
+			text = text[n:]
 		}
 		records = append(records, r)
 	}

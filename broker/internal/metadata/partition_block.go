@@ -58,12 +58,16 @@ func (b *block) has(i int) bool { return b != nil && i < len(b.slots) && b.slots
 // load sets p to the partition in slot i, which must exist. The slices of p share the memory of the block.
 func (b *block) load(i int, p *Partition) {
 	s := &b.slots[i]
-	p.Leader, p.LeaderEpoch, p.PartitionEpoch = s.leader, s.leaderEpoch, s.partitionEpoch
-	p.LeaderRecoveryState, p.MoveReason = s.recoveryState, s.moveReason
+	p.Leader = s.leader
+	p.LeaderEpoch = s.leaderEpoch
+	p.PartitionEpoch = s.partitionEpoch
+	p.LeaderRecoveryState = s.recoveryState
+	p.MoveReason = s.moveReason
 	p.Directories = slices.Clip(b.directories[s.firstDirectory:][:s.lengths[0]])
 	nodes := b.nodes[s.firstNode:]
 	next := func(n uint16) (list []kafka.NodeID) {
-		list, nodes = nodes[:n:n], nodes[n:]
+		list = nodes[:n:n]
+		nodes = nodes[n:]
 		return list
 	}
 	// This repeats the order of nodeLists, because a loop over its pointers makes a scan of all partitions much slower.
@@ -98,7 +102,8 @@ func (b *block) store(i int, p *Partition) error {
 		b.slots = append(b.slots, slot{firstNode: int32(len(b.nodes)), firstDirectory: int32(len(b.directories))})
 	}
 	old := b.slots[i]
-	next.firstNode, next.firstDirectory = old.firstNode, old.firstDirectory
+	next.firstNode = old.firstNode
+	next.firstDirectory = old.firstDirectory
 	b.slots[i] = next
 
 	oldNodes := 0

@@ -204,7 +204,8 @@ func (d *Delta) clearElr(t *Topic) error {
 			continue
 		}
 		change := NewPartitionChange(2, id, t.ID)
-		change.ELR, change.LastKnownELR = []kafka.NodeID{}, []kafka.NodeID{}
+		change.ELR = []kafka.NodeID{}
+		change.LastKnownELR = []kafka.NodeID{}
 		if err := d.replayPartitionChange(change); err != nil {
 			return err
 		}

@@ -89,7 +89,8 @@ func removeAt[K, V any](t tree[K, V], n *treeNode[K, V], key K) *treeNode[K, V] 
 		for next.left != nil {
 			next = next.left
 		}
-		m.key, m.value = next.key, next.value
+		m.key = next.key
+		m.value = next.value
 		m.right = removeAt(t, n.right, next.key)
 	}
 	return rebalance(&m)

@@ -46,7 +46,8 @@ func writeIceberg(e *exposition, manager *tables.Manager, limit int) {
 		var sum, largest float64
 		for i := range all {
 			value := m.of(&all[i])
-			sum, largest = sum+value, max(largest, value)
+			sum += value
+			largest = max(largest, value)
 			if i < limit {
 				e.sample(value, all[i].Topic)
 			}

@@ -125,7 +125,9 @@ func newPartitionEnds(lags []lag) partitionEnds {
 }
 
 func (l *lag) setEnd(t *partitionEnd) {
-	l.isKnown, l.LogStartOffset, l.HighWatermark = t.known, int64(t.logStart), int64(t.highWatermark)
+	l.isKnown = t.known
+	l.LogStartOffset = int64(t.logStart)
+	l.HighWatermark = int64(t.highWatermark)
 }
 
 // measureLags completes the lags by querying the partition leaders, which may be other brokers.
@@ -231,7 +233,8 @@ func (all partitionEnds) fetchRemote(ctx context.Context, brokers *peer.Client, 
 	for t, p := range all.listOffsets(ctx, brokers, leader, replica.LatestTimestamp) {
 		t.denied = p.ErrorCode == kerr.TopicAuthorizationFailed.Code
 		if p.ErrorCode == 0 {
-			t.known, t.highWatermark = true, kafka.Offset(p.Offset)
+			t.known = true
+			t.highWatermark = kafka.Offset(p.Offset)
 			t.timestamps = observed.GetWaiting(&p.UnknownTags)
 		}
 	}
@@ -243,7 +246,8 @@ func (all partitionEnds) fetchRemote(ctx context.Context, brokers *peer.Client, 
 	}
 	for t, p := range lagging.listOffsets(ctx, brokers, leader, replica.EarliestTimestamp) {
 		if p.ErrorCode == 0 {
-			t.known, t.logStart = true, kafka.Offset(p.Offset)
+			t.known = true
+			t.logStart = kafka.Offset(p.Offset)
 		}
 	}
 }
@@ -258,7 +262,8 @@ func (all partitionEnds) listOffsets(
 	byTopic := map[string][]kmsg.ListOffsetsRequestTopicPartition{}
 	for tp, t := range all {
 		p := kmsg.NewListOffsetsRequestTopicPartition()
-		p.Partition, p.Timestamp = tp.Partition, timestamp
+		p.Partition = tp.Partition
+		p.Timestamp = timestamp
 		if timestamp == replica.LatestTimestamp {
 			observed.Put(&p.UnknownTags, t.from)
 		}

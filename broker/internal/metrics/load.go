@@ -24,7 +24,8 @@ func (l *cpuUsage) idleFraction(now time.Time, used time.Duration) float64 {
 	if span := now.Sub(l.at); !l.at.IsZero() && span > 0 {
 		share -= float64(used-l.used) / float64(span) / float64(cpus.Available())
 	}
-	l.at, l.used = now, used
+	l.at = now
+	l.used = used
 	return min(max(share, 0), 1)
 }
 

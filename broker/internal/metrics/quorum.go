@@ -198,7 +198,8 @@ func (m *raftSnapshot) write(e *exposition, now quorum.Stats, at time.Time, acti
 	e.writeSingle(lastAppliedRecordLag, float64(max(lag.Milliseconds(), 0)))
 	e.writeSingle(lastAppliedRecordTimestamp, float64(now.LastApplied.UnixMilli()))
 	e.writeSingle(metadataErrorCount, float64(now.MetadataErrors))
-	m.at, m.last = at, now
+	m.at = at
+	m.last = now
 }
 
 func writeLatency(e *exposition, average, longest id, last, now quorum.Latency) {

@@ -97,7 +97,8 @@ func (x *Exporter) snapshotReplicas(replicas *replica.Manager) []replicaInfo {
 			h.atMinISR = len(p.ISR) == minISR
 			h.reassigning = p.IsReassigning()
 			h.preferred = p.HasPreferredLeader()
-			h.replicas, h.inSync = len(p.Replicas), len(p.ISR)
+			h.replicas = len(p.Replicas)
+			h.inSync = len(p.ISR)
 		}
 		all = append(all, h)
 	}

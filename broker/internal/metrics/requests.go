@@ -157,7 +157,8 @@ func (s *RequestStats) write(e *exposition) {
 	var apis []*apiStats
 	for i := range fetchFollower + 1 {
 		if a := s.sum(i); a != nil {
-			names, apis = append(names, requestName(i)), append(apis, a)
+			names = append(names, requestName(i))
+			apis = append(apis, a)
 		}
 	}
 	e.begin(requests)

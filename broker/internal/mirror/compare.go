@@ -115,7 +115,8 @@ func (l leader) ask(
 	resp, err := l.client.Do(ctx, l.id, req)
 	index := map[kafka.TopicPartition]*probe{}
 	for _, p := range probes {
-		index[p.tp], p.err = p, errOmitted
+		index[p.tp] = p
+		p.err = errOmitted
 		if err != nil {
 			p.err = fmt.Errorf("cannot reach the source: %w", err)
 		}
@@ -154,7 +155,8 @@ func (l leader) lookUpOffsets(
 ) {
 	probes = selectProbes(probes, nil)
 	req := kmsg.NewPtrListOffsetsRequest()
-	req.Version, req.ReplicaID = req.MaxVersion(), int32(as)
+	req.Version = req.MaxVersion()
+	req.ReplicaID = int32(as)
 	topics := map[string][]kmsg.ListOffsetsRequestTopicPartition{}
 	for _, p := range probes {
 		topics[p.tp.Topic] = append(topics[p.tp.Topic], kmsg.ListOffsetsRequestTopicPartition{
@@ -209,7 +211,8 @@ func (l leader) compareEpochs(ctx context.Context, probes []*probe) (moved []*pr
 		return ok
 	})
 	req := kmsg.NewPtrOffsetForLeaderEpochRequest()
-	req.Version, req.ReplicaID = req.MaxVersion(), int32(kafka.NoNode)
+	req.Version = req.MaxVersion()
+	req.ReplicaID = int32(kafka.NoNode)
 	for name, partitions := range topics {
 		req.Topics = append(req.Topics, kmsg.OffsetForLeaderEpochRequestTopic{Topic: name, Partitions: partitions})
 	}
@@ -395,7 +398,8 @@ func (l leader) read(
 		}
 		if resp, _ := l.ask(ctx, req, probes); resp != nil {
 			index.each(resp.(*kmsg.FetchResponse), func(p *probe, got *kmsg.FetchResponseTopicPartition) {
-				p.err, reasons[p] = sourceError(got.ErrorCode), nil
+				p.err = sourceError(got.ErrorCode)
+				reasons[p] = nil
 				switch stable := kafka.Offset(got.LastStableOffset); {
 				case p.err != nil:
 				case len(got.RecordBatches) >= record.HeaderSize:

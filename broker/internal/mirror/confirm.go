@@ -37,7 +37,8 @@ func (s *source) confirmLeaders(ctx context.Context, probes []*probe) {
 		for _, id := range p.isr {
 			if id != p.route.leader && p.route.epoch >= 0 {
 				question := &probe{tp: p.tp, route: p.route}
-				byWitness[id], byProbe[p] = append(byWitness[id], question), append(byProbe[p], question)
+				byWitness[id] = append(byWitness[id], question)
+				byProbe[p] = append(byProbe[p], question)
 			}
 		}
 	}
@@ -53,7 +54,8 @@ func (s *source) confirmLeaders(ctx context.Context, probes []*probe) {
 	for _, p := range probes {
 		var responses []error
 		for _, question := range byProbe[p] {
-			responses, p.hasDoubt = append(responses, question.err), p.hasDoubt || question.err != nil
+			responses = append(responses, question.err)
+			p.hasDoubt = p.hasDoubt || question.err != nil
 		}
 		p.isLeader = countVotes(at, responses)
 	}

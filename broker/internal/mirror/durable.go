@@ -31,7 +31,9 @@ func (p *partition) load(epoch kafka.LeaderEpoch, details func() metadata.Mirror
 	if stored.Halt != "" && !p.durable.HasDiverged {
 		p.durable = stored
 	}
-	p.durable.HasBegun, p.loadedEpoch, p.isStored = hasBegun, epoch, false
+	p.durable.HasBegun = hasBegun
+	p.loadedEpoch = epoch
+	p.isStored = false
 }
 
 // unstored returns the partition's durable state, and reports whether the metadata lacks it.

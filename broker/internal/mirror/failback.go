@@ -148,14 +148,17 @@ func differenceOf(
 	for _, c := range partitions {
 		if !isRelated {
 			// The source may have had the records in an earlier topic of that name.
-			c.Common, c.UnverifiedEnd, c.Aborted = c.Start, c.End, nil
+			c.Common = c.Start
+			c.UnverifiedEnd = c.End
+			c.Aborted = nil
 			c.Recopy = "the source's topic has another ID, and nothing shows that it is a copy"
 			if isUnrelated {
 				c.Recopy = "the source's topic is another one with the same name"
 			}
 		}
 		d.IsOriginal = d.IsOriginal || c.IsOriginal && !state.State.IsReadOnly()
-		d.Recopy, d.Partitions = cmp.Or(d.Recopy, c.Recopy), append(d.Partitions, c.PartitionDifference)
+		d.Recopy = cmp.Or(d.Recopy, c.Recopy)
+		d.Partitions = append(d.Partitions, c.PartitionDifference)
 		d.ExpiredBeforeMs = max(d.ExpiredBeforeMs, c.ExpiredBeforeMs)
 	}
 	return d
@@ -283,17 +286,21 @@ func (p *probe) comparison(topic metadata.MirroredTopic, halt mirrortag.Halt) (C
 	common, resumeAt, unverifiedEnd := max(p.common, p.start), p.common, p.sourceStart
 	switch halted, _ := errors.AsType[*haltError](p.err); {
 	case halted != nil && halted.halt == mirrortag.Deleted:
-		common, c.Recopy = p.start, halted.message
+		common = p.start
+		c.Recopy = halted.message
 	case p.err != nil:
 		return c, p.err
 	case p.content == contentDiffers:
-		common, p.aborted, c.Recopy = p.start, nil, "the source has other records at the same offsets"
+		common = p.start
+		p.aborted = nil
+		c.Recopy = "the source has other records at the same offsets"
 		unverifiedEnd = p.common // The leader epochs do not show where the logs have diverged.
 	case halt == mirrortag.MissedDeletes:
 		c.Recopy = "the mirror may have missed tombstones or transaction markers"
 	case !p.overlaps() && (topic.State != mirrortag.Mirroring || halt != ""):
 		// The source has deleted the records that could show where the logs have diverged.
-		common, resumeAt = p.start, min(p.start, p.sourceStart)
+		common = p.start
+		resumeAt = min(p.start, p.sourceStart)
 	case p.lacksStart:
 		resumeAt = p.sourceStart
 	case topic.State != mirrortag.Mirroring && !p.retention.compacts && p.log.MayBeCompactedFrom(p.sourceStart):
@@ -375,7 +382,9 @@ func (s *Service) Resume(ctx context.Context, args mirrortag.ResumeArgs) (none s
 		t.RewindsGroups = rewindsGroups
 		t.Details = &metadata.MirrorDetails{KeptOffsets: kept[d.Topic]}
 		if d.Recopy == "" {
-			t.State, t.SourceID, t.Configs = mirrortag.Truncating, d.SourceID, configs[d.Topic]
+			t.State = mirrortag.Truncating
+			t.SourceID = d.SourceID
+			t.Configs = configs[d.Topic]
 			for _, p := range d.Partitions {
 				t.Details.TruncateTo = append(t.Details.TruncateTo, kafka.Offset(max(p.ResumeAt, 0)))
 				t.Details.OffsetLimits = append(t.Details.OffsetLimits, kafka.Offset(max(p.OffsetLimit(), 0)))

@@ -103,7 +103,8 @@ func planFinish(
 		}
 		if r.image.MirroredTopic(topic.Name).State == mirrortag.Stopping {
 			outcome := r.outcome(topic)
-			change.State, change.Details = mirrortag.Stopped, &metadata.MirrorDetails{Outcome: &outcome}
+			change.State = mirrortag.Stopped
+			change.Details = &metadata.MirrorDetails{Outcome: &outcome}
 			for _, p := range outcome.Partitions {
 				offsets = append(offsets, kafka.Offset(p.End))
 			}
@@ -150,7 +151,8 @@ func newReporter(mirror string, status *clusterStatus) *reporter {
 				r.commits[c.ProducerID] = append(r.commits[c.ProducerID], commitIn{c, tp})
 			}
 			if state.State.IsReadOnly() && p.CompleteAtMs < second.completeAtMs {
-				second.tp, second.completeAtMs = tp, p.CompleteAtMs
+				second.tp = tp
+				second.completeAtMs = p.CompleteAtMs
 			}
 			if second.completeAtMs < first.completeAtMs {
 				*first, *second = *second, *first

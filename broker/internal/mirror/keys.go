@@ -93,7 +93,8 @@ func (p *partition) deleteRetention() time.Duration {
 func (p *partition) watchSettings(now time.Time) {
 	w := &p.deletes
 	if now.Sub(w.last) > maxUnwatched {
-		w.since, w.lowestRetention = now, math.MaxInt64
+		w.since = now
+		w.lowestRetention = math.MaxInt64
 	}
 	w.last, w.lowestRetention = now, min(w.lowestRetention, p.deleteRetention())
 }
@@ -144,7 +145,8 @@ func (l *link) startKeyCheck(ctx context.Context, p *partition) {
 		keys, needed := l.compareKeys(ctx, p)
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		w.check, w.keys = keysIdle, keys
+		w.check = keysIdle
+		w.keys = keys
 		if keys.IsProven() {
 			w.needed = needed
 		} else {

@@ -106,12 +106,14 @@ func (l *link) assign(ctx context.Context, led []ledPartition) {
 		if question, isSettled := p.maintain(l); !isSettled {
 			unsettled = append(unsettled, p)
 		} else if question != nil {
-			asked, probes = append(asked, p), append(probes, question)
+			asked = append(asked, p)
+			probes = append(probes, question)
 		}
 		l.startKeyCheck(ctx, p.partition)
 	}
 	l.locate(ctx, unsettled, func(p ledPartition, located *probe) {
-		asked, probes = append(asked, p), append(probes, located)
+		asked = append(asked, p)
+		probes = append(probes, located)
 	})
 	l.source.confirmLeaders(ctx, probes)
 	for i, p := range asked {
@@ -210,7 +212,9 @@ func (l *link) route(ctx context.Context, p ledPartition, located *probe) {
 	p.setTask(&task{p.partition, w, p.epoch, r}, nil)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.isr, p.needsLookup, p.doubt = located.isr, located.hasDoubt, located.isLeader.Reason
+	p.isr = located.isr
+	p.needsLookup = located.hasDoubt
+	p.doubt = located.isLeader.Reason
 	if located.isLeader.IsProven() {
 		p.isLeader = located.isLeader
 	}
@@ -231,7 +235,9 @@ func (p *partition) setTask(t *task, err error) {
 		return
 	}
 	p.observe()
-	p.task, p.isCopying, p.isLeader = t, false, verdict.Verdict{}
+	p.task = t
+	p.isCopying = false
+	p.isLeader = verdict.Verdict{}
 	if err != nil {
 		p.fail(err)
 	}

@@ -120,9 +120,11 @@ type replication struct{ committed, pending progress }
 func (r *replication) update(current progress, highWatermark kafka.Offset) {
 	switch {
 	case current.end <= highWatermark:
-		r.committed, r.pending = current, current
+		r.committed = current
+		r.pending = current
 	case r.pending.end <= highWatermark:
-		r.committed, r.pending = r.pending, current
+		r.committed = r.pending
+		r.pending = current
 	}
 }
 
@@ -134,7 +136,8 @@ func latest(a, b time.Time) time.Time {
 }
 
 func (p *partition) fail(err error) {
-	p.isCopying, p.err = false, err
+	p.isCopying = false
+	p.err = err
 	halted, ok := errors.AsType[*haltError](err)
 	if !ok {
 		return
@@ -143,7 +146,8 @@ func (p *partition) fail(err error) {
 		p.mirror.logger.Error("Halting a mirrored partition", "partition", p.tp.String(), "error", err,
 			"hint", halted.halt.Hint(p.mirror.name, p.tp.Topic))
 	}
-	p.durable.Halt, p.durable.Error = halted.halt, halted.message
+	p.durable.Halt = halted.halt
+	p.durable.Error = halted.message
 	p.durable.HasDiverged = p.durable.HasDiverged || halted.halt == mirrortag.Diverged
 }
 
@@ -178,7 +182,10 @@ func (t *task) begin(c *probe) error {
 	if header, _ := readHeader(t.replica, c.end-1); header != nil { // Without it, the lag is only estimated higher.
 		t.noteWritten(header.MaxTimestamp())
 	}
-	t.sourceStart, t.sourceEnd, t.isCopying, t.err = c.sourceStart, c.sourceEnd, true, nil
+	t.sourceStart = c.sourceStart
+	t.sourceEnd = c.sourceEnd
+	t.isCopying = true
+	t.err = nil
 	t.durable.HasBegun = t.durable.HasBegun || c.end == 0 && c.sourceStart == 0
 	// Only the next batches can show that the halt MissedDeletes has ended.
 	if t.durable.Halt != mirrortag.MissedDeletes || c.end >= c.sourceEnd {
@@ -219,11 +226,14 @@ func (t *task) apply(got *kmsg.FetchResponseTopicPartition) error {
 	} else if got.DivergingEpoch.EndOffset >= 0 {
 		return halt(mirrortag.Diverged, "the source's log differs from offset %d on", got.DivergingEpoch.EndOffset)
 	}
-	t.sourceStart, t.sourceEnd = kafka.Offset(got.LogStartOffset), max(t.sourceEnd, kafka.Offset(got.HighWatermark))
+	t.sourceStart = kafka.Offset(got.LogStartOffset)
+	t.sourceEnd = max(t.sourceEnd, kafka.Offset(got.HighWatermark))
 	log := t.replica.Log()
 	wasEmpty := log.LogStartOffset() == log.LogEndOffset()
 	if wasEmpty {
-		t.emptyAt, t.deletes.keys, t.deletes.needed = time.Now(), verdict.Verdict{}, nil
+		t.emptyAt = time.Now()
+		t.deletes.keys = verdict.Verdict{}
+		t.deletes.needed = nil
 		t.liftHalt()
 	}
 	acceptsHoles := wasEmpty || t.worker.link.definition.Spec.AllowMissedDeletes
@@ -273,7 +283,9 @@ func (t *task) checkBatches(batches []byte, acceptsHoles bool) (size int, _ erro
 			}
 		}
 		t.noteWritten(b.MaxTimestamp())
-		size, next, epoch = size+len(b), b.NextOffset(), b.LeaderEpoch()
+		size += len(b)
+		next = b.NextOffset()
+		epoch = b.LeaderEpoch()
 	}
 }
 
@@ -287,7 +299,8 @@ func (p *partition) describe(status *mirrortag.Partition) {
 	status.SourceEnd, status.CompleteAtMs = int64(p.sourceEnd), max(committed.completeAt.UnixMilli(), 0)
 	switch {
 	case p.durable.Halt != "":
-		status.Halt, status.Error = p.durable.Halt, p.durable.Error
+		status.Halt = p.durable.Halt
+		status.Error = p.durable.Error
 	case p.err != nil:
 		status.Error = p.err.Error()
 	case !p.isCopying:

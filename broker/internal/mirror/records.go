@@ -87,7 +87,9 @@ func compareFirstShared(local, source *cursor) (content, error) {
 
 // lookUpTopic returns a reader for a topic of the source.
 func (s *source) lookUpTopic(ctx context.Context, name string, options fetch.Options) (*fetch.Topic, error) {
-	options.FetchSize, options.MaxBatchSize, options.Retries = chunkBytes, maxSourceResponse, sourceRetries
+	options.FetchSize = chunkBytes
+	options.MaxBatchSize = maxSourceResponse
+	options.Retries = sourceRetries
 	return fetch.Lookup(ctx, s.client, name, options)
 }
 
@@ -147,7 +149,8 @@ func readLocal(r *replica.Replica, from kafka.Offset, maxBytes int) (*kmsg.Fetch
 	// The object store knows the aborted transactions only for a committed read, and has no records above this offset.
 	isolation, readable := replica.ReadCommitted, log.LastStableOffset()
 	if from >= readable {
-		isolation, readable = replica.ReadUncommitted, log.HighWatermark()
+		isolation = replica.ReadUncommitted
+		readable = log.HighWatermark()
 	}
 	got, err := r.ReadAsLeader(kafka.NoLeaderEpoch, isolation, from, maxBytes)
 	defer got.Records.Release()

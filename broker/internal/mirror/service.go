@@ -260,7 +260,8 @@ func (s *Service) commit(ctx context.Context, change metadata.MirrorChange) (map
 				size += topic.NumPartitions()
 			}
 		}
-		change.Topics, rest = rest[:n], rest[n:]
+		change.Topics = rest[:n]
+		rest = rest[n:]
 		if err := s.commitOnce(ctx, &change, failed); err != nil || len(rest) == 0 {
 			return failed, err
 		}

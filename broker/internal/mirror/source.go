@@ -251,7 +251,9 @@ func (x fetchIndex[T]) each(resp *kmsg.FetchResponse, visit func(T, *kmsg.FetchR
 // newFetch returns a consumer's Fetch request without partitions and without a session.
 func newFetch(maxBytes int) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
-	req.Version, req.ReplicaID, req.SessionEpoch = req.MaxVersion(), int32(kafka.NoNode), -1
+	req.Version = req.MaxVersion()
+	req.ReplicaID = int32(kafka.NoNode)
+	req.SessionEpoch = -1
 	req.MinBytes, req.MaxBytes, req.MaxWaitMillis = 1, int32(maxBytes), int32(fetchWait.Milliseconds())
 	return req
 }
@@ -267,8 +269,10 @@ func addToFetch(
 		req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: tp.Topic, TopicID: r.topicID})
 	}
 	p := kmsg.NewFetchRequestTopicPartition()
-	p.Partition, p.CurrentLeaderEpoch = tp.Partition, int32(r.epoch)
-	p.FetchOffset, p.PartitionMaxBytes = int64(offset), int32(maxBytes)
+	p.Partition = tp.Partition
+	p.CurrentLeaderEpoch = int32(r.epoch)
+	p.FetchOffset = int64(offset)
+	p.PartitionMaxBytes = int32(maxBytes)
 	t := &req.Topics[len(req.Topics)-1]
 	t.Partitions = append(t.Partitions, p)
 	return &t.Partitions[len(t.Partitions)-1]

@@ -85,7 +85,8 @@ func (s *Service) localStatus(image *metadata.Image, args StatusArgs) BrokerStat
 		for r, epoch := range s.ledReplicas(topic) {
 			p := statusOf(r, epoch, state, known[r], details)
 			gaps := skipped[p.Partition.Partition]
-			p.Skipped, p.SkippedAtMs = gaps.Offsets, gaps.AtMs
+			p.Skipped = gaps.Offsets
+			p.SkippedAtMs = gaps.AtMs
 			if args.Transactions && !state.IsUntouched {
 				p.Open, p.Commits = r.Log().OpenTransactions(), r.Log().LastCommits()
 			}
@@ -127,10 +128,12 @@ func statusOf(
 		p.describe(&status.Partition)
 	} else if topic.State.IsReadOnly() {
 		stored := details().Partitions[status.Partition.Partition]
-		status.Halt, status.Error = stored.Halt, stored.Error
+		status.Halt = stored.Halt
+		status.Error = stored.Error
 	}
 	if !isMirroring && status.Halt == "" {
-		status.Lag, status.Error = mirrortag.UnknownLag, status.Unreplicated
+		status.Lag = mirrortag.UnknownLag
+		status.Error = status.Unreplicated
 	}
 	return status
 }
@@ -154,7 +157,8 @@ func (s *Service) gather(ctx context.Context, image *metadata.Image, args Status
 		if r.Broker == coordinator && r.Err != nil {
 			all.sync.Error = fmt.Sprintf("broker %d coordinates the mirror, but does not respond", r.Broker)
 		} else if r.Broker == coordinator {
-			all.sync, all.obstacle = r.Result.Sync, r.Result.Obstacle
+			all.sync = r.Result.Sync
+			all.obstacle = r.Result.Obstacle
 		}
 		for topic, partitions := range r.Result.Topics {
 			for i := range partitions {
@@ -200,7 +204,8 @@ func (c *clusterStatus) describe(topic *metadata.Topic, state metadata.MirroredT
 	}
 	for _, p := range c.ofTopic(topic) {
 		t.Lag = t.Lag.Add(p.Lag)
-		t.Skipped, t.SkippedAtMs = t.Skipped+p.Skipped, max(t.SkippedAtMs, p.SkippedAtMs)
+		t.Skipped += p.Skipped
+		t.SkippedAtMs = max(t.SkippedAtMs, p.SkippedAtMs)
 		t.Error = cmp.Or(t.Error, p.Error)
 		if all || p.Halt != "" {
 			t.Partitions = append(t.Partitions, p.Partition)

@@ -193,7 +193,8 @@ func (r *round) run(ctx context.Context, status *mirrortag.SyncStatus, awaited f
 	if err := r.topology.checkCluster(definition); err != nil {
 		return err
 	}
-	r.groups, r.unselected.Groups = groups, unselected
+	r.groups = groups
+	r.unselected.Groups = unselected
 	r.isStopped, r.readTime = definition.IsStopped, time.Since(start)
 	if r.isFull {
 		r.fullProblems = nil
@@ -211,7 +212,8 @@ func (r *round) run(ctx context.Context, status *mirrortag.SyncStatus, awaited f
 	r.copyACLs(ctx)
 	isComplete := true
 	if len(groups) > 0 || awaited != nil {
-		r.ends, r.endsAt = r.readEnds(ctx), time.Now()
+		r.ends = r.readEnds(ctx)
+		r.endsAt = time.Now()
 		isComplete = r.awaitEnds(ctx, awaited)
 	}
 	r.trackShareGroups()
@@ -225,7 +227,8 @@ func (r *round) run(ctx context.Context, status *mirrortag.SyncStatus, awaited f
 	})
 	status.OffsetsAhead = !isComplete && (copied > 0 || status.OffsetsAhead)
 	if isCurrent {
-		status.SyncedAtMs, status.Groups = start.UnixMilli(), copied
+		status.SyncedAtMs = start.UnixMilli()
+		status.Groups = copied
 	}
 	return nil
 }

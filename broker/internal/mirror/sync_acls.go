@@ -33,7 +33,8 @@ func (r *round) copyACLs(ctx context.Context) {
 	if !r.isFull && maps.EqualFunc(scopes, r.copiedScopes, (*aclScope).hasSameNames) {
 		return
 	}
-	r.copiedScopes, r.aclProblems = scopes, nil
+	r.copiedScopes = scopes
+	r.aclProblems = nil
 	all, err := r.source.readACLs(ctx)
 	if err == nil {
 		all, err = narrowACLs(all, scopes)
@@ -99,7 +100,8 @@ func narrowACLs(all []acl.Binding, scopes map[kmsg.ACLResourceType]*aclScope) ([
 			copied = append(copied, b)
 		default:
 			for _, name := range scope.matches(b.Pattern) {
-				b.Name, b.PatternType = name, acl.Literal
+				b.Name = name
+				b.PatternType = acl.Literal
 				if name != acl.Wildcard { // A group can have this name.
 					copied = append(copied, b)
 				}

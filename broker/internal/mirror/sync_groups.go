@@ -149,7 +149,8 @@ func (r *round) copyGroups(ctx context.Context) (copied int, isCurrent bool) {
 			copied++
 		}
 		if g.err == nil && !slices.Equal(saved.Offsets, r.imported[saved.Group]) {
-			changed, r.imported[saved.Group] = append(changed, saved), saved.Offsets
+			changed = append(changed, saved)
+			r.imported[saved.Group] = saved.Offsets
 		}
 	}
 	maps.Copy(failed, r.service.importGroups(ctx, ImportArgs{Groups: changed}))
@@ -172,10 +173,12 @@ func (r *round) copyGroups(ctx context.Context) (copied int, isCurrent bool) {
 			Hint: hintIfDenied(err, "DESCRIBE on the group"),
 		}, effectOf(err)}
 		if errors.Is(err, group.ErrUsedLocally) {
-			p.effect, p.Hint = concernsConsumers, "if the group has moved here, use the flag --exclude-group of "+
+			p.effect = concernsConsumers
+			p.Hint = "if the group has moved here, use the flag --exclude-group of " +
 				"'moldau mirrors alter'; otherwise stop its consumers in this cluster and delete it here"
 		}
-		r.problems, isCurrent = append(r.problems, p), isCurrent && p.effect != delays
+		r.problems = append(r.problems, p)
+		isCurrent = isCurrent && p.effect != delays
 	}
 	return copied, isCurrent
 }
@@ -183,7 +186,8 @@ func (r *round) copyGroups(ctx context.Context) (copied int, isCurrent bool) {
 // translateOffsets returns a group's offsets in the partitions that are being copied, limited to the local logs.
 // isWhole is false if a partition was left out for a temporary reason.
 func (r *round) translateOffsets(g *sourceGroup) (saved group.Saved, isWhole bool) {
-	saved, isWhole = group.Saved{Group: g.Group.Group, IsShare: g.Type == client.ShareGroup}, true
+	saved = group.Saved{Group: g.Group.Group, IsShare: g.Type == client.ShareGroup}
+	isWhole = true
 	for _, o := range g.offsets {
 		tp := kafka.TopicPartition{Topic: o.Topic, Partition: o.Partition}
 		end := r.ends[tp]
@@ -205,7 +209,8 @@ func (r *round) translateOffsets(g *sourceGroup) (saved group.Saved, isWhole boo
 			isWhole = false
 			continue
 		case at != o.At:
-			o.At, o.LeaderEpoch = at, int32(kafka.NoLeaderEpoch)
+			o.At = at
+			o.LeaderEpoch = int32(kafka.NoLeaderEpoch)
 		}
 		saved.Offsets = append(saved.Offsets, group.SavedOffset{
 			TopicID: r.status.image.Topic(o.Topic).ID, Partition: o.Partition, Offset: kafka.Offset(o.At),
@@ -289,9 +294,11 @@ func splitGroups(groups []group.Saved) (chunks [][]group.Saved) {
 	for _, g := range groups {
 		for offsets := range slices.Chunk(g.Offsets, offsetsPerCall) {
 			if len(offsets) > room {
-				chunks, room = append(chunks, nil), offsetsPerCall
+				chunks = append(chunks, nil)
+				room = offsetsPerCall
 			}
-			g.Offsets, room = offsets, room-len(offsets)
+			g.Offsets = offsets
+			room -= len(offsets)
 			chunks[len(chunks)-1] = append(chunks[len(chunks)-1], g)
 		}
 	}

@@ -192,7 +192,8 @@ func (r *round) classifyTopics(ctx context.Context, image *metadata.Image) (adde
 	}
 	if len(added)+len(existing) > 0 {
 		isOurs := r.copiesOfThisCluster(ctx)
-		added, existing = slices.DeleteFunc(added, isOurs), slices.DeleteFunc(existing, isOurs)
+		added = slices.DeleteFunc(added, isOurs)
+		existing = slices.DeleteFunc(existing, isOurs)
 	}
 	if len(existing) == 0 {
 		return added, followed
@@ -357,7 +358,8 @@ func (r *round) withConfigs(
 func (s *source) readTopicConfigs(
 	ctx context.Context, topics []string,
 ) (all map[string]*kmsg.DescribeConfigsResponseResource, failures map[string]error) {
-	all, failures = map[string]*kmsg.DescribeConfigsResponseResource{}, map[string]error{}
+	all = map[string]*kmsg.DescribeConfigsResponseResource{}
+	failures = map[string]error{}
 	for chunk := range slices.Chunk(topics, topicsPerDescribe) {
 		described, requestErr := s.readConfigs(ctx, kmsg.ConfigResourceTypeTopic, chunk)
 		for _, name := range chunk {

@@ -168,7 +168,8 @@ func (w *worker) recordGaps(ctx context.Context, slots []*slot, probes []*probe)
 		slots[i].mu.Lock()
 		if !slots[i].isStarting(p.end) && !slots[i].staysDiverged(p) {
 			gap := metadata.Gap{Partition: p.tp.Partition, Start: p.end, End: p.sourceStart}
-			gaps[p.tp.Topic], skipping = append(gaps[p.tp.Topic], gap), append(skipping, p)
+			gaps[p.tp.Topic] = append(gaps[p.tp.Topic], gap)
+			skipping = append(skipping, p)
 		}
 		slots[i].mu.Unlock()
 	}
@@ -355,7 +356,8 @@ func (w *worker) applyResponse(resp *kmsg.FetchResponse) (size int, _ error) {
 		isBehind := state.LogEndOffset < kafka.Offset(got.HighWatermark)
 		if isBehind && s.replica.Log().HighWatermark() < requested.LogEndOffset {
 			w.core.Unfollow(s.key)
-			w.paused[s], s.replicateTo = struct{}{}, requested.LogEndOffset
+			w.paused[s] = struct{}{}
+			s.replicateTo = requested.LogEndOffset
 		}
 	})
 	return size, nil

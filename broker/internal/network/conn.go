@@ -122,7 +122,8 @@ func newConn(s *Server, conn net.Conn, listener string, ip netip.Addr, tls TLS) 
 		Listener: listener, server: s, ip: ip, local: conn.LocalAddr(), remote: conn.RemoteAddr(),
 		tls: tls, largestFrame: initialLargestFrame,
 	}
-	c.Number, c.OpenedAt = s.accepted.Add(1), time.Now()
+	c.Number = s.accepted.Add(1)
+	c.OpenedAt = time.Now()
 	number := strconv.FormatInt(c.Number, 10)
 	c.ID = c.local.String() + "-" + c.remote.String() + "-" + number
 	c.ClientHost = "/" + c.remote.String()

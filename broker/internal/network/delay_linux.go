@@ -80,7 +80,8 @@ func (m *delayMeter) endRound(wasFull bool) {
 	if wasFull && !m.current.end.IsZero() {
 		m.current.total += m.previous.total
 	}
-	m.previous, m.current = m.current, servedTime{}
+	m.previous = m.current
+	m.current = servedTime{}
 }
 
 // receiveTime returns the time at which the first unread data of a socket arrived. The kernel records that only on

@@ -34,7 +34,8 @@ func (in *readBuffer) buffered() []byte { return in.bytes[in.start:in.end] }
 func (c *Conn) fill(n int) error {
 	in := &c.in
 	if in.start == in.end {
-		in.start, in.end = 0, 0
+		in.start = 0
+		in.end = 0
 	} else if in.start+n > len(in.bytes) {
 		in.end = copy(in.bytes[:], in.buffered())
 		in.start = 0
@@ -100,7 +101,8 @@ func (c *Conn) readRequest() (*Request, error) {
 // parseHeader parses the header of a frame and returns the body.
 func (c *Conn) parseHeader(frame []byte) ([]byte, error) {
 	if c.framing.Raw {
-		c.header.Key, c.header.Version = int16(kmsg.SASLAuthenticate), 0
+		c.header.Key = int16(kmsg.SASLAuthenticate)
+		c.header.Version = 0
 		return frame, nil
 	}
 	return c.header.Parse(frame)
@@ -115,7 +117,8 @@ func (c *Conn) beginFrame() error {
 	size := int(int32(binary.BigEndian.Uint32(c.in.buffered())))
 	limit, key := c.server.maxRequestBytes(), "socket.request.max.bytes"
 	if override := c.framing.MaxBytes; override > 0 && override < limit {
-		limit, key = override, "sasl.server.max.receive.size"
+		limit = override
+		key = "sasl.server.max.receive.size"
 	}
 	if size < 0 || size > limit {
 		return &frameError{size: size, limit: limit, key: key, hint: protocolHint(c.in.buffered())}

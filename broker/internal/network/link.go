@@ -121,7 +121,8 @@ func (b *blockingLink) read(into []byte) (int, error) {
 	}
 	select {
 	case r := <-b.results:
-		b.reading, b.err = false, r.err
+		b.reading = false
+		b.err = r.err
 		if r.n > 0 {
 			return r.n, nil
 		}

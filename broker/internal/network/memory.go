@@ -210,7 +210,8 @@ type frameProgress struct {
 // begin records that the server is waiting for the client to send the remainder of a frame.
 func (a *frameProgress) begin() {
 	a.mu.Lock()
-	a.since, a.received = time.Now(), 0
+	a.since = time.Now()
+	a.received = 0
 	a.mu.Unlock()
 }
 

@@ -499,7 +499,8 @@ func (p *poller) epollWait(timeout int) []unix.EpollEvent {
 func (p *poller) dispatch(events []unix.EpollEvent) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.inEpollWait, p.eventCount = false, len(events)
+	p.inEpollWait = false
+	p.eventCount = len(events)
 	for i := range events {
 		e := &events[i]
 		s := p.sockets[int64(uint32(e.Fd))|int64(e.Pad)<<32]

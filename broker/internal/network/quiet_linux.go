@@ -35,7 +35,8 @@ type quietWaiter struct {
 func (w *quietWaiter) isQuiet(now time.Time) bool {
 	if late := now.Sub(w.windowEnd); late > 0 {
 		w.busy = w.waits > maxQuietWaits && late < quietWindow
-		w.windowEnd, w.waits = now.Add(quietWindow), 0
+		w.windowEnd = now.Add(quietWindow)
+		w.waits = 0
 	}
 	w.waits++
 	w.busy = w.busy || w.waits > maxQuietWaits
@@ -70,6 +71,7 @@ func (w *quietWaiter) open(epollFD int) (err error) {
 func (w *quietWaiter) close() {
 	if w.file != nil {
 		_ = w.file.Close() // Nothing is written to the descriptor, so closing it cannot lose data.
-		w.file, w.conn = nil, nil
+		w.file = nil
+		w.conn = nil
 	}
 }

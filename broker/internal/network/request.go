@@ -140,7 +140,8 @@ func (r *Request) Release() {
 	s := r.Conn.server
 	s.buffers.put(r.frame)
 	s.memory.release(r.Conn, int64(r.Size))
-	r.frame, r.Body = nil, nil
+	r.frame = nil
+	r.Body = nil
 }
 
 // complete records the response and wakes the connection, which writes the response in request order. The caller may be

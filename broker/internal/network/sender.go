@@ -101,7 +101,8 @@ func (s *sender) sendPart(c *Conn, p *Part, more bool) error {
 		c.markActive(c.server.now()) // Record the progress so that the connection does not count as idle.
 	}
 	if err == errCopyRequired { //nolint:errorlint // Links never wrap this error.
-		p.copied, err = true, nil
+		p.copied = true
+		err = nil
 	}
 	return err
 }
@@ -129,7 +130,8 @@ func (s *sender) fill(c *Conn) error {
 			}
 			s.part++
 		default:
-			s.request, s.part = r.next, beforeParts
+			s.request = r.next
+			s.part = beforeParts
 		}
 	}
 	s.staged.Bytes = s.stage

@@ -222,7 +222,8 @@ func (c *Conn) takeCompleted() (run *Request) {
 	if last == nil {
 		return nil
 	}
-	run, c.head = c.head, last.next
+	run = c.head
+	c.head = last.next
 	last.next = nil
 	if c.head == nil {
 		c.tail = nil

@@ -133,7 +133,8 @@ func (s *tlsLink) continueHandshake() error {
 func (s *tlsLink) handshake(yield func(struct{}) bool) {
 	listener := s.conn.tls
 	context := listener.Context()
-	s.tls, s.records.yield = context.Accept(&s.records), yield
+	s.tls = context.Accept(&s.records)
+	s.records.yield = yield
 	s.err = s.tls.Handshake() //nolint:noctx // The handshake never blocks, and abandon cancels it.
 	s.records.yield = nil
 	if chain := s.tls.ConnectionState().PeerCertificates; s.err == nil && len(chain) > 0 {
@@ -211,7 +212,8 @@ func (s *tlsLink) send(p *Part, more bool) error {
 			return err
 		}
 	}
-	p.Bytes, s.sealed = p.Bytes[s.sealed:], 0
+	p.Bytes = p.Bytes[s.sealed:]
+	s.sealed = 0
 	return nil
 }
 
@@ -281,7 +283,8 @@ func (r *recordConn) fill() error {
 			readAheadMax))
 	}
 	n, err := r.link.read(r.in.bytes)
-	r.unread, r.expectedBytes = r.in.bytes[:n], 0
+	r.unread = r.in.bytes[:n]
+	r.expectedBytes = 0
 	if n == len(r.in.bytes) {
 		r.expectedBytes = 8 * n
 	}

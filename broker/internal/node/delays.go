@@ -53,7 +53,8 @@ func (b *brokerServer) delayCalls() []rpc.Handler {
 		rc.Wait(func() { all = b.delays.Status(mayDescribe) })
 		for i := range all {
 			if p := &all[i]; !maySeeTarget(rc, p.Topic, p.Target) {
-				p.Problem, p.Target = strings.ReplaceAll(p.Problem, p.Target, delaytag.Hidden), delaytag.Hidden
+				p.Problem = strings.ReplaceAll(p.Problem, p.Target, delaytag.Hidden)
+				p.Target = delaytag.Hidden
 			}
 		}
 		return all, nil

@@ -64,7 +64,8 @@ func (b *brokerServer) describeTables(
 		}
 		mayRead := rc.Allows(kmsg.ACLOperationRead, request.Topic(name))
 		if isList || !mayRead {
-			status.Columns, status.LastRowError = nil, ""
+			status.Columns = nil
+			status.LastRowError = ""
 		}
 		if !mayRead && !rc.Allows(kmsg.ACLOperationDescribeConfigs, request.Topic(name)) {
 			hidePartitionColumns(&status.TableStatus)

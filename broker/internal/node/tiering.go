@@ -265,7 +265,8 @@ func (b *brokerServer) storeCalls() []rpc.Handler {
 		}
 		result.Diskless = new(b.diskless.Status())
 		if args.Summarize {
-			result.Topics, result.Partitions = storetag.Summarize(result.Partitions), nil
+			result.Topics = storetag.Summarize(result.Partitions)
+			result.Partitions = nil
 		}
 		return result, nil
 	}

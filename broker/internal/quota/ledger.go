@@ -70,7 +70,8 @@ func (l *ledger) entityOf(q *metadata.ClientQuota) rate.Entity {
 	for _, part := range q.Entity {
 		name, match := &e.User, &e.UserMatch
 		if part.Type == metadata.QuotaClientID {
-			name, match = &e.ClientID, &e.ClientIDMatch
+			name = &e.ClientID
+			match = &e.ClientIDMatch
 		}
 		*match = rate.Default
 		if part.Name != nil {
@@ -251,7 +252,8 @@ func (l *ledger) usageOf(a *account) (u Usage) {
 		u.Share = 1 - u.Used/(a.bound*l.windows.Total().Seconds())
 	} else {
 		rate := a.used.PerSecond(now)
-		u.Used, u.Share = rate/l.kind.unit(), rate/a.bound
+		u.Used = rate / l.kind.unit()
+		u.Share = rate / a.bound
 	}
 	if a.waits != nil && a.waits.PerSecond(now) > 0 {
 		u.ThrottleTime = time.Duration(a.waited.PerSecond(now) / a.waits.PerSecond(now) * float64(time.Millisecond))

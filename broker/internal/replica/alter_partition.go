@@ -132,7 +132,8 @@ func (m *Manager) newAlterPartitionRequest(changes map[*Replica]*partition.ISRCh
 		p.PartitionEpoch = int32(change.PartitionEpoch)
 		for _, member := range change.Members {
 			isr := kmsg.NewAlterPartitionRequestTopicPartitionNewEpochISR()
-			isr.BrokerID, isr.BrokerEpoch = int32(member.ID), int64(member.BrokerEpoch)
+			isr.BrokerID = int32(member.ID)
+			isr.BrokerEpoch = int64(member.BrokerEpoch)
 			p.NewEpochISR = append(p.NewEpochISR, isr)
 		}
 		req.Topics[i].Partitions = append(req.Topics[i].Partitions, p)

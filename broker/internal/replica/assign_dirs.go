@@ -191,7 +191,8 @@ func (m *Manager) newAssignRequest(replicas []*Replica) *kmsg.AssignReplicasToDi
 			byDir[at.dir] = dir
 		}
 		topic := kmsg.NewAssignReplicasToDirsRequestDirectoryTopic()
-		topic.TopicID, topic.Partitions = at.topic, list
+		topic.TopicID = at.topic
+		topic.Partitions = list
 		dir.Topics = append(dir.Topics, topic)
 	}
 	req := kmsg.NewPtrAssignReplicasToDirsRequest()

@@ -98,7 +98,8 @@ func eachBatch(buf []byte, fn func(record.Batch) error) (next kafka.Offset, err 
 		if err := fn(batch); err != nil {
 			return next, err
 		}
-		next, buf = batch.NextOffset(), remaining
+		next = batch.NextOffset()
+		buf = remaining
 	}
 	return next, nil
 }

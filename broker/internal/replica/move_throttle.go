@@ -166,7 +166,9 @@ func (c *catchUp) advance(offset, leaderEnd kafka.Offset) {
 		}
 		c.spendsCredit = false
 	}
-	c.offset, c.leaderEnd, c.started = offset, leaderEnd, true
+	c.offset = offset
+	c.leaderEnd = leaderEnd
+	c.started = true
 }
 
 // record reports a chunk of size bytes to the pacer. The next call of advance tells how many offsets the chunk has.

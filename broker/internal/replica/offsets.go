@@ -116,7 +116,8 @@ func (r *Replica) latestOffset(q OffsetQuery) (latest OffsetResult, unavailable,
 	}
 	end := r.Log().LogEndOffset()
 	if q.Replica == kafka.NoNode {
-		end, unavailable = r.ReadEnd(q.Isolation), r.offsetNotAvailable()
+		end = r.ReadEnd(q.Isolation)
+		unavailable = r.offsetNotAvailable()
 	}
 	return OffsetResult{Offset: end, Timestamp: noTimestamp, LeaderEpoch: r.core.LeaderEpoch()}, unavailable, nil
 }
@@ -198,7 +199,8 @@ func (m *Manager) DeleteRecords(ctx context.Context, timeout time.Duration, dele
 			d.Err = d.replica.Log().SyncLogStart()
 		}
 		if d.Err != nil {
-			d.LowWatermark, d.replica = kafka.UnknownOffset, nil
+			d.LowWatermark = kafka.UnknownOffset
+			d.replica = nil
 			continue
 		}
 		lists = append(lists, &d.replica.waiting.deletes)
@@ -266,7 +268,8 @@ func (m *Manager) deleteRecords(d *Deletion) error {
 	if err := r.writeLog(func(l *storage.Log) error { return l.IncrementLogStartOffset(d.Offset) }); err != nil {
 		return err
 	}
-	d.replica, d.LowWatermark = r, kafka.UnknownOffset
+	d.replica = r
+	d.LowWatermark = kafka.UnknownOffset
 	return nil
 }
 

@@ -111,7 +111,8 @@ func firstVisibleOffset(
 		if n == limit {
 			return offset, false
 		}
-		offset, position = b.NextOffset(), position+b.Size()
+		offset = b.NextOffset()
+		position += b.Size()
 	}
 	return offset, true
 }

@@ -306,7 +306,8 @@ func (w *fetchWakeups) flushWith(others *fetchsession.Watchers) {
 	}
 	clear(w.replicas)
 	clear(w.sessions)
-	w.replicas, w.sessions = w.replicas[:0], w.sessions[:0]
+	w.replicas = w.replicas[:0]
+	w.sessions = w.sessions[:0]
 }
 
 // wakeAll wakes all operations that wait for the replica, after its leader, replicas or ISR may have changed. It

@@ -173,7 +173,8 @@ func (f *replicaFetcher) newFetchRequest(next *fetcher.Request, maxBytes int) *k
 	req.MaxWaitMillis = int32(m.options.Fetch.MaxWait.Milliseconds())
 	req.MinBytes = int32(m.options.Fetch.MinBytes)
 	req.MaxBytes = int32(maxBytes)
-	req.SessionID, req.SessionEpoch = next.SessionID, next.SessionEpoch
+	req.SessionID = next.SessionID
+	req.SessionEpoch = next.SessionEpoch
 	for i := range next.Partitions {
 		wanted := &next.Partitions[i]
 		if n := len(req.Topics); n == 0 || req.Topics[n-1].TopicID != wanted.TopicID {
@@ -182,7 +183,8 @@ func (f *replicaFetcher) newFetchRequest(next *fetcher.Request, maxBytes int) *k
 			req.Topics = append(req.Topics, topic)
 		}
 		p := kmsg.NewFetchRequestTopicPartition()
-		p.Partition, p.CurrentLeaderEpoch = wanted.Partition, int32(wanted.LeaderEpoch)
+		p.Partition = wanted.Partition
+		p.CurrentLeaderEpoch = int32(wanted.LeaderEpoch)
 		p.FetchOffset = int64(wanted.LogEndOffset)
 		p.LogStartOffset = int64(wanted.LogStartOffset)
 		p.LastFetchedEpoch = int32(wanted.LastFetchedEpoch)
@@ -234,7 +236,8 @@ func (f *replicaFetcher) onResponse(resp kmsg.Response, err error) {
 
 func (f *replicaFetcher) fetchNext() {
 	f.mu.Lock()
-	f.inFlight, f.interrupted = false, false
+	f.inFlight = false
+	f.interrupted = false
 	f.mu.Unlock()
 	f.fetch()
 }

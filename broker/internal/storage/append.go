@@ -199,7 +199,8 @@ func (l *Log) checkFetched(batches []byte, currentLeaderEpoch kafka.LeaderEpoch)
 			// fetch returns the remaining batches.
 			break
 		}
-		rest, next = after, b.NextOffset()
+		rest = after
+		next = b.NextOffset()
 		size += len(b)
 	}
 	return batches[:size], nil

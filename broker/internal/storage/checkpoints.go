@@ -338,7 +338,8 @@ func (d *logDir) writeCleanerOffsetsLocked() error {
 	offsets := make(map[kafka.TopicPartition]kafka.Offset)
 	for _, l := range logs {
 		if cleaned := kafka.Offset(l.cleaned.Load()); cleaned > 0 {
-			offsets[l.tp], d.anyCleaned = cleaned, true
+			offsets[l.tp] = cleaned
+			d.anyCleaned = true
 			// Until the write succeeds, the checkpoint file may hold the old or the new cleaner offset. Record the
 			// higher one.
 			l.checkpointedCleaned = max(l.checkpointedCleaned, cleaned)

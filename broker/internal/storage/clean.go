@@ -172,7 +172,8 @@ func (c *cleaning) beginPass() error {
 		return err
 	}
 	backlog, err := c.log.backlogLocked()
-	c.stats.From, c.stats.End = backlog.FirstDirtyOffset, backlog.FirstDirtyOffset
+	c.stats.From = backlog.FirstDirtyOffset
+	c.stats.End = backlog.FirstDirtyOffset
 	if err != nil || backlog.DirtyBytes == 0 {
 		return err
 	}

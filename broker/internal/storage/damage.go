@@ -159,7 +159,8 @@ func newDamagedLog(d *logDir, tp kafka.TopicPartition, path string, c *config.To
 	l.logEnd.Store(int64(end))
 	l.recovery.Store(int64(end))
 	l.cleaned.Store(int64(min(k.cleaned, end)))
-	l.checkpointed, l.checkpointedStart = k.recoveryPoint, k.logStart
+	l.checkpointed = k.recoveryPoint
+	l.checkpointedStart = k.logStart
 	return l
 }
 

@@ -66,7 +66,8 @@ func (m *Manager) Dirs() []DirInfo {
 			continue
 		}
 		if total, usable, err := m.env.fs.DiskUsage(d.path); err == nil {
-			infos[i].TotalBytes, infos[i].UsableBytes = total, usable
+			infos[i].TotalBytes = total
+			infos[i].UsableBytes = usable
 		}
 		if d.isFull() {
 			infos[i].UsableBytes = 0

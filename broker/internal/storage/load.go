@@ -173,12 +173,14 @@ func (l *loader) loadEpochs() error {
 	epochs, err := leaderepoch.Open(l.log.dir.disk, path)
 	if corrupt := (*checkpoint.CorruptError)(nil); errors.As(err, &corrupt) {
 		l.logger.Warn("Rebuilding a corrupt leader epoch checkpoint from the records", "error", err)
-		epochs, err = leaderepoch.New(l.log.dir.disk, path), nil
+		epochs = leaderepoch.New(l.log.dir.disk, path)
+		err = nil
 	}
 	if err != nil {
 		return err
 	}
-	l.log.epochs, l.startOfEpochs = epochs, kafka.UnknownOffset
+	l.log.epochs = epochs
+	l.startOfEpochs = kafka.UnknownOffset
 	if _, ok := epochs.Latest(); ok {
 		l.startOfEpochs = l.firstEpochStart()
 	}
@@ -297,7 +299,8 @@ func (l *loader) openSegments() error {
 	if len(list) == 0 {
 		s, err := segment.Create(l.log.path, l.known.logStart, l.limits, nowMs)
 		if l.log.dir.recordIfTransient(err) {
-			s, err = segment.New(l.log.path, l.known.logStart, nowMs), nil
+			s = segment.New(l.log.path, l.known.logStart, nowMs)
+			err = nil
 		}
 		if err != nil {
 			return err
@@ -557,7 +560,8 @@ func (l *loader) setOffsets(end kafka.Offset) {
 	l.log.logStart.Store(int64(start))
 	l.log.logEnd.Store(int64(end))
 	l.log.highWatermark.Store(int64(min(max(l.known.highWatermark, l.log.LocalLogStartOffset()), end)))
-	l.log.checkpointed, l.log.checkpointedStart = l.known.recoveryPoint, l.known.logStart
+	l.log.checkpointed = l.known.recoveryPoint
+	l.log.checkpointedStart = l.known.logStart
 	l.log.recovery.Store(int64(min(l.known.recoveryPoint, end)))
 }
 

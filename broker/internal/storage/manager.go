@@ -139,7 +139,8 @@ func Open(ctx context.Context, opts Options) (*Manager, error) {
 	}
 	for _, path := range opts.Dirs {
 		d := newLogDir(m.env, path)
-		d.manager, d.onFail = m, m.onDirFailure
+		d.manager = m
+		d.onFail = m.onDirFailure
 		m.dirs = append(m.dirs, d)
 	}
 	if err := m.lockDirs(); err != nil {

@@ -59,7 +59,8 @@ func (l *Log) AbortTransactions(matches func(producerstate.Entry) bool, epoch ka
 			b := record.NewEndTxnBatch(marker, atMs, p.ProducerID, p.ProducerEpoch)
 			b.SetBaseOffset(next)
 			b.SetLeaderEpoch(epoch)
-			markers, next = append(markers, b...), b.NextOffset()
+			markers = append(markers, b...)
+			next = b.NextOffset()
 		}
 	}
 	_, err := l.AppendAsFollower(markers, epoch)

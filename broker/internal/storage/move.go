@@ -109,7 +109,8 @@ func (m *Manager) loadFuture(d *logDir, tp kafka.TopicPartition, path string, k 
 	k.cleanShutdown = d.clean
 	l, err := loadLog(d, tp, path, config, k)
 	if damage := (*segment.CorruptError)(nil); errors.As(err, &damage) {
-		l, err = newDamagedLog(d, tp, path, config, k, err), nil
+		l = newDamagedLog(d, tp, path, config, k, err)
+		err = nil
 	}
 	if err != nil {
 		return fmt.Errorf("open the future log of %v: %w", tp, err)
@@ -146,7 +147,8 @@ func (m *Manager) resumeMove(tp kafka.TopicPartition, topicID, dirID kafka.UUID)
 			f.cancel()
 			continue
 		}
-		kept, f.current = f, current
+		kept = f
+		f.current = current
 	}
 	if kept == nil || ok {
 		return nil

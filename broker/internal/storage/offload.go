@@ -215,7 +215,8 @@ func (l *Log) ProducersAt(offset kafka.Offset, known ProducerSnapshot) (Producer
 			return ProducerSnapshot{}, err
 		}
 		if loaded, err := producerstate.FromSnapshot(l.tp, config, data, nowMs); err == nil {
-			state, from = loaded, at
+			state = loaded
+			from = at
 			break
 		}
 	}

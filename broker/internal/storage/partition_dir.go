@@ -160,7 +160,8 @@ func listPartitionDir(e *env, path string) (f dirListing, unfinished bool, err e
 			if err != nil {
 				return f, false, err
 			}
-			hasLog, current.size = true, info.Size()
+			hasLog = true
+			current.size = info.Size()
 		case suffix == segment.IndexSuffix:
 			current.index = true
 			indexes = append(indexes, entry)

@@ -87,7 +87,9 @@ func (l *Log) References() (all segment.References, _ error) {
 		if err != nil {
 			return all, l.ReportCorruption(err)
 		}
-		all.Count, all.Bytes, all.SinceMs = all.Count+r.Count, all.Bytes+r.Bytes, cmp.Or(all.SinceMs, r.SinceMs)
+		all.Count += r.Count
+		all.Bytes += r.Bytes
+		all.SinceMs = cmp.Or(all.SinceMs, r.SinceMs)
 		sets = append(sets, r.Objects)
 	}
 	all.Objects = segment.Union(sets...)

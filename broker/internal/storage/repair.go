@@ -266,7 +266,8 @@ func (i *inspection) splitVerified(data []byte, low, from, end kafka.Offset) (ba
 		if err := segment.EpochFunc(i.log.retainedEpochAt).Check(b); err != nil {
 			return batches, err
 		}
-		batches, low = append(batches, b), b.NextOffset()
+		batches = append(batches, b)
+		low = b.NextOffset()
 	}
 }
 
@@ -291,7 +292,8 @@ func (r *repair) copyRecords(source Source, from, end kafka.Offset) error {
 			if err := r.beginOutput(next); err != nil {
 				return err
 			}
-			out, size = r.outputs[len(r.outputs)-1], 0
+			out = r.outputs[len(r.outputs)-1]
+			size = 0
 		}
 		size += int64(b.ResolvedSize())
 		t, aborted, err := replayTxn(txns, b)

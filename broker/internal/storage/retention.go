@@ -203,7 +203,8 @@ func (l *Log) expiredBelowLocked(limit kafka.Offset, nowMs int64) (expiredSegmen
 func retentionTimestamp(s *segment.Segment) (int64, error) {
 	largest, err := s.LargestTimestamp()
 	if corrupt := (*segment.CorruptError)(nil); errors.As(err, &corrupt) {
-		largest, err = segment.TimestampOffset{Timestamp: record.NoTimestamp}, nil
+		largest = segment.TimestampOffset{Timestamp: record.NoTimestamp}
+		err = nil
 	}
 	if err != nil || largest.Timestamp >= 0 {
 		return largest.Timestamp, err

@@ -53,16 +53,19 @@ func (s *settings) setCodec() {
 	case "uncompressed":
 		v.TargetCodec = compress.None
 	case "gzip":
-		v.TargetCodec, v.Level = compress.Gzip, c.CompressionGzipLevel
+		v.TargetCodec = compress.Gzip
+		v.Level = c.CompressionGzipLevel
 		if c.CompressionGzipLevel == -1 {
 			v.Level = compress.DefaultLevel
 		}
 	case "snappy":
 		v.TargetCodec = compress.Snappy
 	case "lz4":
-		v.TargetCodec, v.Level = compress.LZ4, c.CompressionLZ4Level
+		v.TargetCodec = compress.LZ4
+		v.Level = c.CompressionLZ4Level
 	case "zstd":
-		v.TargetCodec, v.Level = compress.Zstd, c.CompressionZstdLevel
+		v.TargetCodec = compress.Zstd
+		v.Level = c.CompressionZstdLevel
 	}
 }
 

@@ -62,7 +62,8 @@ func (m *Manager) findStray(tp kafka.TopicPartition, topicID kafka.UUID) (best s
 	for _, s := range m.strays {
 		if !m.closed && s.TopicID == topicID && !topicID.IsZero() && s.Partition.Partition == tp.Partition &&
 			s.dir.err() == nil && s.LogEndOffset > best.LogEndOffset {
-			best, found = s, true
+			best = s
+			found = true
 		}
 	}
 	return best, found

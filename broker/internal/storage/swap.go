@@ -238,7 +238,8 @@ func planSwaps(d *logDir, path string) (steps swapSteps, err error) {
 			if err != nil {
 				return steps, err
 			}
-			first, end = min(first, f.base), max(end, next, f.base+1)
+			first = min(first, f.base)
+			end = max(end, next, f.base+1)
 			steps.logs = append(steps.logs, f.name)
 		}
 	}

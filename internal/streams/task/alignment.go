@@ -115,7 +115,8 @@ func (t *Task) moveMark(now time.Time, latest *Progress) {
 		t.nextMark = &current
 	}
 	if t.nextMark != nil && !latest.time.Before(t.nextMark.at) {
-		t.mark, t.nextMark = *t.nextMark, nil
+		t.mark = *t.nextMark
+		t.nextMark = nil
 	}
 }
 
@@ -159,13 +160,16 @@ func (in *Input) isRetimed(p *Progress) bool {
 }
 
 func (in *Input) finishRound(r *round) {
-	in.round, in.caughtUpAt, in.idleLimit = nil, r.began, r.bound
+	in.round = nil
+	in.caughtUpAt = r.began
+	in.idleLimit = r.bound
 	in.timeLimit = max(in.timeLimit, min(r.bound, in.mark.highest))
 	if !r.hasSkipped {
 		in.alignedWork = in.mark.work
 	}
 	if r.originEnds != in.originEnds {
-		in.originEnds, in.originsGrewAt = r.originEnds, r.began
+		in.originEnds = r.originEnds
+		in.originsGrewAt = r.began
 	}
 	// An operator can be idle because its records are filtered out, or go to other partitions. While the producers are
 	// active, their records show the event time better than the wall clock does.

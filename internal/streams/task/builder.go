@@ -115,7 +115,10 @@ func (b *Builder) addKeyed(kind, name string, inputs []*Node, stores ...*Store) 
 		b.Errorf("%s cannot follow SetTime in the same task, because the task orders its records by their earlier "+
 			"times; put Repartition or GroupBy in between, or use the option EventTime of the source", n.Label())
 	}
-	n.keyed, n.keyChanged, n.timeChanged, n.stores = true, false, false, stores
+	n.keyed = true
+	n.keyChanged = false
+	n.timeChanged = false
+	n.stores = stores
 	for _, s := range stores {
 		n.Stores = append(n.Stores, s.Name)
 	}
@@ -288,7 +291,8 @@ func connectedGroups(nodes []*Node, neighbors func(*Node) []*Node) [][]*Node {
 	for _, n := range nodes {
 		i := slices.IndexFunc(groups, func(group []*Node) bool { return root(group[0]) == root(n) })
 		if i < 0 {
-			i, groups = len(groups), append(groups, nil)
+			i = len(groups)
+			groups = append(groups, nil)
 		}
 		groups[i] = append(groups[i], n)
 	}

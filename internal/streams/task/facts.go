@@ -134,7 +134,8 @@ func encodeFacts(facts map[string]int64) []byte {
 		} else {
 			section = append(append(section, byte(len(name))), name...)
 		}
-		section, previous = binary.AppendVarint(section, facts[name]), name
+		section = binary.AppendVarint(section, facts[name])
+		previous = name
 	}
 	return section
 }
@@ -151,14 +152,16 @@ func (m metadata) facts() (facts map[string]int64) {
 		for data, name := section[1:], ""; len(data) > 0; {
 			size, shared := int(data[0]), ""
 			if size == 0 {
-				size, shared = 1, name[:max(len(name)-1, 0)]
+				size = 1
+				shared = name[:max(len(name)-1, 0)]
 			}
 			value, n := binary.Varint(data[min(1+size, len(data)):])
 			if n <= 0 {
 				break
 			}
 			name = shared + string(data[1:1+size])
-			facts[name], data = value, data[1+size+n:]
+			facts[name] = value
+			data = data[1+size+n:]
 		}
 	}
 	return facts

@@ -85,7 +85,9 @@ func (t *Task) fail(n *Node, err error) {
 func (t *Task) newFailure(n *Node, err error) *RecordError {
 	failure := &RecordError{Operator: n.Label(), Partition: t.partition, Offset: -1, Err: err}
 	if r := t.origin.record; r != nil {
-		failure.Topic, failure.Partition, failure.Offset = r.Topic, r.Partition, r.Offset
+		failure.Topic = r.Topic
+		failure.Partition = r.Partition
+		failure.Offset = r.Offset
 	}
 	if p, ok := errors.AsType[*panicError](err); ok {
 		failure.Stack = string(p.stack)
@@ -118,7 +120,9 @@ func (t *Task) deadLetter(topic string, r *kgo.Record, failure *RecordError) *kg
 		if rewrite := t.config.OnError.Rewrite; rewrite != nil {
 			r = rewrite(r)
 		}
-		letter.Key, letter.Value, letter.Headers = r.Key, r.Value, slices.Clone(r.Headers)
+		letter.Key = r.Key
+		letter.Value = r.Value
+		letter.Headers = slices.Clone(r.Headers)
 	}
 	ownHeaders, headerLimit := len(letter.Headers), maxErrorHeaderSize
 	if t.config.MaxRecordSize > 0 {

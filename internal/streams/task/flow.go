@@ -190,7 +190,8 @@ func Upstream(flows []Flow, topics []string, accept func(Flow) bool) (upstream [
 	for ; len(pending) > 0; pending = pending[1:] {
 		for _, flow := range writers[pending[0]] {
 			if accept(flow) {
-				upstream, pending = append(upstream, flow), append(pending, flow.dependencies()...)
+				upstream = append(upstream, flow)
+				pending = append(pending, flow.dependencies()...)
 			}
 		}
 		delete(writers, pending[0])

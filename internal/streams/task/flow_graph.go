@@ -40,7 +40,8 @@ func newCycleSet(flows []Flow, topicsOf func(Flow) []nameHash) *cycleSet {
 // visit returns the lowest order of the topics on the stack that it has reached from a topic.
 func (c *cycleSet) visit(topic nameHash) int {
 	lowest, height := len(c.order)+1, len(c.stack)
-	c.order[topic], c.stack = lowest, append(c.stack, topic)
+	c.order[topic] = lowest
+	c.stack = append(c.stack, topic)
 	for _, earlier := range c.earlier[topic] {
 		if c.order[earlier] == 0 {
 			lowest = min(lowest, c.visit(earlier))
@@ -69,7 +70,8 @@ func findRetimed(flows []Flow) func(Flow) bool {
 	readers, isWritten, retimed := map[nameHash][]nameHash{}, map[nameHash]bool{}, map[nameHash]bool{}
 	for _, flow := range flows {
 		input := hashOf(flow.Input)
-		readers[input], isWritten[flow.output] = append(readers[input], flow.output), true
+		readers[input] = append(readers[input], flow.output)
+		isWritten[flow.output] = true
 	}
 	isRetimed := func(f Flow) bool {
 		input := hashOf(f.Input)
@@ -83,7 +85,8 @@ func findRetimed(flows []Flow) func(Flow) bool {
 	}
 	for ; len(pending) > 0; pending = pending[1:] {
 		if topic := pending[0]; !retimed[topic] {
-			retimed[topic], pending = true, append(pending, readers[topic]...)
+			retimed[topic] = true
+			pending = append(pending, readers[topic]...)
 		}
 	}
 	return isRetimed

@@ -231,7 +231,8 @@ func (p *responder) process(port int, r Record) error {
 	if err != nil {
 		return err
 	}
-	r.Key, r.Timestamp = request.payload, max(r.Timestamp, row.timestamp)
+	r.Key = request.payload
+	r.Timestamp = max(r.Timestamp, row.timestamp)
 	p.step.forward(r.withValue(joinMessage{request.action, request.hash, value}))
 	return nil
 }
@@ -276,7 +277,8 @@ func (p *responder) scan(start, end []byte) (keys [][]byte, hashes []rowHash, er
 		if err != nil {
 			return nil, nil, err
 		}
-		keys, hashes = append(keys, slices.Clone(key)), append(hashes, subscription.hash)
+		keys = append(keys, slices.Clone(key))
+		hashes = append(hashes, subscription.hash)
 		if len(keys) == subscribersPerScan {
 			break
 		}

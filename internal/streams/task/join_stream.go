@@ -73,10 +73,12 @@ func (b *Builder) JoinStreams(left, right *Node, j StreamJoin) *Node {
 	}
 	kind, leftSuffix, rightSuffix := "JoinStreams", "-this-join-store", "-other-join-store"
 	if j.Kind != InnerJoin {
-		kind, rightSuffix = "LeftJoinStreams", "-outer"+rightSuffix
+		kind = "LeftJoinStreams"
+		rightSuffix = "-outer" + rightSuffix
 	}
 	if j.Kind == OuterJoin {
-		kind, leftSuffix = "OuterJoinStreams", "-outer"+leftSuffix
+		kind = "OuterJoinStreams"
+		leftSuffix = "-outer" + leftSuffix
 	}
 	records := [2]*Store{addStore(leftSuffix, plan.JoinStore, j.Left), addStore(rightSuffix, plan.JoinStore, j.Right)}
 	var unmatched [2]*Store
@@ -87,7 +89,8 @@ func (b *Builder) JoinStreams(left, right *Node, j StreamJoin) *Node {
 		unmatched[1] = addStore("-right-unmatched", plan.InternalStore, j.Right)
 	}
 	n := b.addKeyed(kind, j.Name, []*Node{left, right}, stores...)
-	n.hasClock, n.dropsLate = true, true
+	n.hasClock = true
+	n.dropsLate = true
 	n.Detail = fmt.Sprintf("%v before, %v after, grace %v", j.Before, j.After, j.Grace)
 	n.open = func(s *step) processor { return newStreamJoiner(s, j, records, unmatched) }
 	return n
@@ -266,7 +269,8 @@ func (j *streamJoiner) wasEmittedWhileIdle(this, other *streamSide, at slot) boo
 func (j *streamJoiner) findPartners(records *windowStore, first, last int64) (partners []windowEntry, err error) {
 	size := 0
 	for partner := range records.layout.scan(records.bytes, j.key, first, last) {
-		partners, size = append(partners, partner), size+len(partner.data)
+		partners = append(partners, partner)
+		size += len(partner.data)
 		if err := j.spec.Limit.check(len(partners), size); err != nil {
 			return nil, err
 		}
@@ -343,7 +347,8 @@ func (j *streamJoiner) nextClosed() (next *streamSide) {
 			continue
 		}
 		if at, ok := side.unmatched.oldest.due(min(oldest, j.clock.time()-side.after-j.grace-1)); ok {
-			next, oldest = side, at
+			next = side
+			oldest = at
 		}
 	}
 	return next
@@ -369,7 +374,8 @@ func (j *streamJoiner) oldestHeld() (oldest int64, isHeld bool) {
 			continue
 		}
 		if at, ok := side.unmatched.oldest.due(oldest); ok {
-			oldest, isHeld = at, true
+			oldest = at
+			isHeld = true
 		}
 	}
 	return oldest, isHeld

@@ -56,14 +56,16 @@ func (j *tableJoin) process(port int, r Record) error {
 		return err
 	}
 	after, before := [2]any{other.value, other.value}, [2]any{other.value, other.value}
-	after[port], before[port] = r.Value, r.Old
+	after[port] = r.Value
+	before[port] = r.Old
 	if other.value == nil && !j.kind.hasResult(after[0], after[1]) && !j.kind.hasResult(before[0], before[1]) {
 		if r.Value != nil {
 			j.step.reportUnjoinedRow()
 		}
 		return nil
 	}
-	r.Old, r.Timestamp = nil, max(r.Timestamp, other.timestamp)
+	r.Old = nil
+	r.Timestamp = max(r.Timestamp, other.timestamp)
 	if r.Value, err = j.result(r.Key, after[0], after[1]); err != nil {
 		return err
 	}
@@ -131,7 +133,8 @@ func (j *selfJoin) begin(r Record) (change *pendingChange) {
 		change = &pendingChange{key: string(key), record: r, failed: true}
 		j.pending[change.key] = change
 		old, err := j.get(r.Key)
-		change.record.Old, change.failed = old.value, err != nil
+		change.record.Old = old.value
+		change.failed = err != nil
 		return err
 	})
 	return change
@@ -146,7 +149,8 @@ func (j *selfJoin) process(port int, r Record) error {
 	if change == nil {
 		return j.tableJoin.process(port, r)
 	}
-	change.received, change.record.Timestamp = true, max(change.record.Timestamp, r.Timestamp)
+	change.received = true
+	change.record.Timestamp = max(change.record.Timestamp, r.Timestamp)
 	return nil
 }
 
@@ -162,7 +166,8 @@ func (j *selfJoin) finish(change *pendingChange) {
 		r := change.record
 		row, err := j.get(r.Key)
 		if err == nil && (row.value != nil || r.Old != nil) {
-			r.Value, r.Timestamp = row.value, max(r.Timestamp, row.timestamp)
+			r.Value = row.value
+			r.Timestamp = max(r.Timestamp, row.timestamp)
 			j.step.forward(r)
 		}
 		return err

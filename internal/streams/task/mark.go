@@ -93,7 +93,9 @@ func (o Offset) WithOutputMarks(size int, marks ...Mark) (_ Offset, added int) {
 		entry = kbin.AppendVarint(kbin.AppendVarlong(entry, mark.Offset), mark.Epoch)
 		i := slices.IndexFunc(topics, func(topic []byte) bool { return bytes.HasPrefix(topic, header) })
 		if i < 0 {
-			i, topics, entry = len(topics), append(topics, nil), slices.Concat(header, entry)
+			i = len(topics)
+			topics = append(topics, nil)
+			entry = slices.Concat(header, entry)
 		}
 		room -= len(entry)
 		if room < 0 {

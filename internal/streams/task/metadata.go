@@ -207,7 +207,8 @@ func (in *Input) MaxMetadataSize(marks ...[]Mark) int {
 	for _, list := range marks {
 		list = slices.Clone(list)
 		for i := range list {
-			list[i].Offset, list[i].Epoch = highOffset, highEpoch
+			list[i].Offset = highOffset
+			list[i].Epoch = highEpoch
 		}
 		m.addMarks(list)
 	}

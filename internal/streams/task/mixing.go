@@ -115,7 +115,8 @@ func (in *Input) checkMixing(now time.Time, p *Progress) {
 		in.checked = map[int64]bool{}
 	}
 	if in.pending == nil && in.awaitsCheck() {
-		in.pending, in.pendingSince = map[int64]bool{}, now
+		in.pending = map[int64]bool{}
+		in.pendingSince = now
 		for _, r := range in.queue {
 			in.pending[r.ProducerID] = true
 		}

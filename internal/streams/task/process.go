@@ -79,7 +79,8 @@ func (b *Builder) Process(in *Node, p Processor) *Node {
 		k := &keyProcessor{
 			Processor: p, step: s, store: store, states: s.task.host.Store(store), timers: s.timerStore(timers),
 		}
-		k.clock, k.keyTime = s.newClock(store.Name, k), noTime
+		k.clock = s.newClock(store.Name, k)
+		k.keyTime = noTime
 		if k.clock.isNewlyAligned {
 			k.timers.indexAll()
 		}

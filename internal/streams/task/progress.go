@@ -213,7 +213,8 @@ func (r *round) skip(in *Input) {
 
 // step continues the round. It returns the target of the input's partition, and reports whether that is known.
 func (r *round) step(p *Progress, in *Input) (target int64, ok bool) {
-	r.blocked, r.lagging = map[string]bool{}, nil
+	r.blocked = map[string]bool{}
+	r.lagging = nil
 	if !r.findTarget(p, in.Topic, in.step.node.builder.application) {
 		return 0, false
 	}
@@ -262,13 +263,15 @@ func (r *round) findTarget(p *Progress, topic, self string) bool {
 			continue
 		}
 		writerBound, isDone := r.check(p, w, self)
-		bound, isKnown = min(bound, writerBound), isKnown && isDone
+		bound = min(bound, writerBound)
+		isKnown = isKnown && isDone
 	}
 	if !isKnown {
 		r.blocked[topic] = true
 		return false
 	}
-	r.targets[topic], r.bound = p.ends[topic], min(r.bound, bound)
+	r.targets[topic] = p.ends[topic]
+	r.bound = min(r.bound, bound)
 	if len(writers) == 0 {
 		for _, end := range p.ends[topic] {
 			r.originEnds += max(end, 0)
@@ -281,7 +284,8 @@ func (r *round) findTarget(p *Progress, topic, self string) bool {
 // write for the records of the round.
 func (r *round) check(p *Progress, w writer, self string) (bound int64, isDone bool) {
 	subscription, isOrigin := Subscription{w.Application, w.Input}, len(p.writersOf(w.Input)) == 0
-	bound, isDone = maxTimestamp, true
+	bound = maxTimestamp
+	isDone = true
 	var behind, holding laggard
 	for i := range min(len(r.targets[w.Input]), len(p.ends[w.Input])) {
 		committed := p.partition(subscription, i)
@@ -306,7 +310,8 @@ func (r *round) check(p *Progress, w writer, self string) (bound int64, isDone b
 		}
 		behind = cmp.Or(behind, laggard{subscription, i, Offset{Next: committed.Next}})
 		if r.skipsOrigins() && isOrigin && committed.facts[unorderedFact] == 0 {
-			bound, r.hasSkipped = min(bound, committed.time), true
+			bound = min(bound, committed.time)
+			r.hasSkipped = true
 		} else {
 			isDone = false
 		}

@@ -22,7 +22,8 @@ type Record struct {
 
 // withValue returns a copy of r with another value and without an old value.
 func (r Record) withValue(value any) Record {
-	r.Value, r.Old = value, nil
+	r.Value = value
+	r.Old = nil
 	return r
 }
 

@@ -21,7 +21,8 @@ func (b *Builder) Relocate(in *Node, name string, codecs Codecs) *Node {
 	moved := b.Repartition(router, name, 0, codecs)
 	moved.isRelocation = true
 	for _, source := range in.sources() {
-		source.isRelocated, moved.source.IsTable = true, source.source.IsTable
+		source.isRelocated = true
+		moved.source.IsTable = source.source.IsTable
 	}
 	router.open = func(s *step) processor {
 		inputs := s.task.inputs
@@ -48,7 +49,8 @@ func (l *relocator) process(_ int, r Record) (err error) {
 			return err
 		}
 		if partitionOfRecord(&l.hashed, l.input.partitions) != l.input.step.task.partition {
-			next, l.input.hasRelocated = l.sink, true
+			next = l.sink
+			l.input.hasRelocated = true
 		}
 	}
 	next.to.receive(next.port, r)

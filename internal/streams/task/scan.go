@@ -191,7 +191,8 @@ func MergePages(
 				if c.page.Next == nil {
 					return nil
 				}
-				c.request.Start, c.request.Size = c.page.Next, min(max(2*c.request.Size, firstPageSize), sizeLimit)
+				c.request.Start = c.page.Next
+				c.request.Size = min(max(2*c.request.Size, firstPageSize), sizeLimit)
 				if c.page, err = read(c.partition, c.request); err != nil {
 					return err
 				}
@@ -212,7 +213,8 @@ func MergePages(
 			if !yield(c.page.Rows[0], nil) {
 				return
 			}
-			cursors, c.page.Rows = slices.Delete(cursors, 0, 1), c.page.Rows[1:]
+			cursors = slices.Delete(cursors, 0, 1)
+			c.page.Rows = c.page.Rows[1:]
 			err = enqueue(c)
 		}
 		if err != nil {

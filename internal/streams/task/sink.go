@@ -112,7 +112,9 @@ func (t *Task) produce(topic string, codecs Codecs, r Record) error {
 	out := &t.output.records[0]
 	t.output.records = t.output.records[1:]
 	out.Topic, out.Partition, out.Timestamp = topic, anyPartition, time.UnixMilli(r.Timestamp)
-	out.Key, out.Value, out.Headers = key, value, r.Headers
+	out.Key = key
+	out.Value = value
+	out.Headers = r.Headers
 	if err := t.checkSize(topic, recordSize(out)); err != nil {
 		return err
 	}

@@ -85,7 +85,8 @@ func (b *sortBuffer) hold(raw *kgo.Record, at sortKey) bool {
 	}
 	if b.cursor.isEmpty() {
 		*b.from, *b.highest = raw.Offset, noTime
-		b.noted.offset, b.noted.highest = raw.Offset, noTime
+		b.noted.offset = raw.Offset
+		b.noted.highest = noTime
 	}
 	*b.highest = max(*b.highest, at.time)
 	b.sorter.arrivals++
@@ -114,7 +115,8 @@ func (b *sortBuffer) store(raw *kgo.Record, at sortKey, held int64) {
 	for part, rest := uint32(0), b.record; len(rest) > 0; part++ {
 		size, continues := len(rest), byte(0)
 		if size > partSize {
-			size, continues = partSize, 1
+			size = partSize
+			continues = 1
 		}
 		b.key = appendInt64(at.appendTo(append(b.key[:0], indexPrefix)), raw.Offset)
 		b.key = binary.BigEndian.AppendUint32(b.key, part)

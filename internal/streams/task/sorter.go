@@ -27,7 +27,8 @@ func (b *Builder) SortInput(in *Node) {
 			n.sortStore = b.newStore(name+plan.SortSuffix, plan.InternalStore, keyValueLayout{}, n.source.Codecs)
 			// The store has whole records, so the formats of the topic may change without affecting it.
 			n.sortStore.Formats = plan.Formats{Key: "time", Value: "record"}
-			n.stores, n.Stores = append(n.stores, n.sortStore), append(n.Stores, n.sortStore.Name)
+			n.stores = append(n.stores, n.sortStore)
+			n.Stores = append(n.Stores, n.sortStore.Name)
 		}
 		if n.writer != nil {
 			b.SortInput(n.writer)
@@ -170,7 +171,8 @@ func (s *sorter) due() (next *sortBuffer) {
 	limit := s.limit
 	for _, b := range s.buffers {
 		if at, ok := b.cursor.due(limit); ok {
-			next, limit = b, at-1
+			next = b
+			limit = at - 1
 		}
 	}
 	return next
@@ -200,7 +202,8 @@ func (s *sorter) raiseLimit(limit int64) {
 // endRelease ends the release if no record is due any more.
 func (s *sorter) endRelease() {
 	if s.due() == nil {
-		s.limit, s.releasedUpTo = noTime, s.quickLimit
+		s.limit = noTime
+		s.releasedUpTo = s.quickLimit
 	}
 }
 
@@ -218,8 +221,11 @@ func (s *sorter) align(now time.Time, p *Progress) {
 		b.input.checkMixing(now, p)
 	}
 	if !s.hasRecords() {
-		s.quick, s.full, s.stall = sortRound{}, sortRound{}, stall{}
-		s.quickLimit, s.releasedUpTo = 0, 0
+		s.quick = sortRound{}
+		s.full = sortRound{}
+		s.stall = stall{}
+		s.quickLimit = 0
+		s.releasedUpTo = 0
 		return
 	}
 	s.repeat(&s.quick, func() bool { return s.continueQuickRound(now, p) })

@@ -38,7 +38,8 @@ func (b *Builder) Source(source Source) *Node {
 
 func (b *Builder) addSource(source Source, topic *plan.Topic) *Node {
 	n := b.add(plan.Source, "")
-	n.source, n.Topic = &source, topic
+	n.source = &source
+	n.Topic = topic
 	return n
 }
 
@@ -114,7 +115,8 @@ func (in *Input) Add(fetched Fetched) {
 	} else {
 		in.queue = slices.Concat(in.queue, fetched.Records)
 	}
-	in.end, in.caughtUp = fetched.Next, fetched.Next >= fetched.End
+	in.end = fetched.Next
+	in.caughtUp = fetched.Next >= fetched.End
 	if !in.isUnordered && slices.ContainsFunc(fetched.Records, isTransactional) {
 		in.markUnordered()
 	}
@@ -151,7 +153,8 @@ func (in *Input) decodeHead() {
 	if in.step.node.Topic.Repartition {
 		in.queue[0], in.headKey = cutSortKey(in.queue[0])
 	}
-	in.headErr, in.headDecoded = in.decode(in.queue[0], &in.head), true
+	in.headErr = in.decode(in.queue[0], &in.head)
+	in.headDecoded = true
 }
 
 func (in *Input) decode(raw *kgo.Record, r *Record) (err error) {
@@ -236,7 +239,8 @@ func (in *Input) processHead() {
 			in.step.forward(in.head)
 		}
 	}
-	in.head, in.headDecoded = Record{}, false
+	in.head = Record{}
+	in.headDecoded = false
 	in.queue = in.queue[1:]
 	if len(in.queue) == 0 {
 		in.queue = nil // Release the fetch response.

@@ -92,7 +92,8 @@ func (s *stall) update(r *round, now time.Time, isComplete bool) {
 	case len(r.slow) > 0 && now.Sub(s.slowSince) >= holdTimeout:
 		s.slow = Obstacle{Application: slices.Min(slices.Collect(maps.Keys(r.slow)))}
 	case len(r.slow) == 0 && isComplete:
-		s.slowSince, s.slow = time.Time{}, Obstacle{}
+		s.slowSince = time.Time{}
+		s.slow = Obstacle{}
 	}
 	s.obstacle = cmp.Or(stalled, held, s.slow)
 }

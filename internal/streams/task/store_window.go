@@ -173,7 +173,8 @@ func (l windowLayout) appendIndexKey(dst, key []byte, at slot) []byte {
 
 // splitIndexKey reverses appendIndexKey.
 func (l windowLayout) splitIndexKey(data []byte) (key []byte, at slot) {
-	at.time, data = readInt64(data[1:]), data[indexHeaderSize:]
+	at.time = readInt64(data[1:])
+	data = data[indexHeaderSize:]
 	if l.kind == plan.SessionStore {
 		at.second = l.readSecond(data)
 		return data[l.secondSize():], at

@@ -80,7 +80,8 @@ func (t storedTable) update(r Record, minTime int64) error {
 			return err
 		}
 	}
-	r.Old, r.Timestamp = nil, max(r.Timestamp, minTime)
+	r.Old = nil
+	r.Timestamp = max(r.Timestamp, minTime)
 	if t.step.node.sendsOld {
 		old, err := t.get(r.Key)
 		if err != nil {

@@ -44,7 +44,8 @@ func (s *Subtopology) lookupSources() []*Node {
 	var tables, streams []*Node
 	for _, n := range s.nodes {
 		if n.Kind == joinTableKind {
-			tables, streams = append(tables, n.inputs[1].sources()...), append(streams, n.senders()...)
+			tables = append(tables, n.inputs[1].sources()...)
+			streams = append(streams, n.senders()...)
 		}
 	}
 	return slices.DeleteFunc(slices.Clone(s.nodes), func(n *Node) bool {
@@ -138,7 +139,8 @@ func (b *tableBarrier) continueRound(now time.Time, p *Progress) bool {
 	if !ok {
 		return false
 	}
-	b.round, in.minEnd = nil, target
+	b.round = nil
+	in.minEnd = target
 	for _, stream := range in.step.task.inputs {
 		if ends := b.start.ends[stream.Topic]; int(stream.partition) < len(ends) {
 			b.passes[stream] = max(ends[stream.partition], 0)

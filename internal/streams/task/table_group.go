@@ -163,13 +163,15 @@ func (c groupChangeCodec) Encode(dst []byte, field Field, value any) ([]byte, er
 	last, form := change.removed, onlyRemoved
 	switch {
 	case change.removed == nil:
-		last, form = change.added, onlyAdded
+		last = change.added
+		form = onlyAdded
 	case change.added != nil:
 		added, err := c.inner.Encode(nil, field, change.added)
 		if err != nil {
 			return nil, err
 		}
-		dst, form = append(binary.AppendVarint(dst, int64(len(added))), added...), addedAndRemoved
+		dst = append(binary.AppendVarint(dst, int64(len(added))), added...)
+		form = addedAndRemoved
 	}
 	dst, err := c.inner.Encode(dst, field, last)
 	return append(dst, form), err
@@ -191,7 +193,8 @@ func (c groupChangeCodec) Decode(field Field, data []byte) (any, error) {
 		if n <= 0 || size < 0 || size > int64(len(body)-n) {
 			return nil, errors.New("the length of the new value is invalid")
 		}
-		added, removed = body[n:n+int(size)], body[n+int(size):]
+		added = body[n : n+int(size)]
+		removed = body[n+int(size):]
 	default:
 		return nil, fmt.Errorf("the change has the unknown form %d", form)
 	}

@@ -53,7 +53,8 @@ func (b *Builder) addHistory(table *Node) {
 		rows := table.Store()
 		layout := windowLayout{kind: plan.InternalStore}
 		table.history = b.newStore(rows.Name+plan.HistorySuffix, plan.InternalStore, layout, rows.Codecs)
-		table.stores, table.Stores = append(table.stores, table.history), append(table.Stores, table.history.Name)
+		table.stores = append(table.stores, table.history)
+		table.Stores = append(table.Stores, table.history.Name)
 	}
 }
 
@@ -180,7 +181,9 @@ func (h *tableHistory) expire() {
 // saved. After these records, it deletes the entries.
 func (t *Task) continueHistoryRound(now time.Time, p *Progress) {
 	if !slices.ContainsFunc(t.histories, (*tableHistory).hasEntries) {
-		t.historyRound, t.historyNotedAt, t.historyStall = nil, time.Time{}, stall{}
+		t.historyRound = nil
+		t.historyNotedAt = time.Time{}
+		t.historyStall = stall{}
 		return
 	}
 	if t.historyNotedAt.IsZero() {
@@ -209,7 +212,8 @@ func (t *Task) continueHistoryRound(now time.Time, p *Progress) {
 	if !isComplete {
 		return
 	}
-	t.historyRound, t.historyNotedAt = nil, time.Time{}
+	t.historyRound = nil
+	t.historyNotedAt = time.Time{}
 	for _, in := range t.inputs {
 		in.staysEmpty = r.showsNoRelocation(in)
 	}

@@ -173,7 +173,8 @@ func (t *Task) Inputs() []*Input { return t.inputs }
 func (t *Task) AddInput(sibling *Input) *Input {
 	in := newInput(sibling.step, Start{Partitions: 1}, anyPlacement)
 	t.inputs = slices.Insert(t.inputs, slices.Index(t.inputs, sibling)+1, in)
-	in.partition, in.isTimed = sibling.partition+1, sibling.isTimed
+	in.partition = sibling.partition + 1
+	in.isTimed = sibling.isTimed
 	if sibling.isLookedUp {
 		t.addBarrier(in)
 	}

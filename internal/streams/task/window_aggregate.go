@@ -111,7 +111,9 @@ func (a *windowAggregator) process(_ int, r Record) (err error) {
 	if a.key, err = a.store.EncodeKey(a.key[:0], r.Key); err != nil {
 		return err
 	}
-	a.staged, a.stagedSize, a.isLate = a.staged[:0], 0, false
+	a.staged = a.staged[:0]
+	a.stagedSize = 0
+	a.isLate = false
 	switch a.kind {
 	case TimeWindows:
 		err = a.stageTimeWindows(r)

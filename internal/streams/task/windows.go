@@ -115,7 +115,9 @@ func (b *Builder) AggregateWindows(in *Node, w Windows, a Aggregation) *Node {
 	}
 	store.RetentionMs = max(store.RetentionMs, w.Retention.Milliseconds())
 	n := b.addKeyed(a.Kind, store.Name, []*Node{in}, store)
-	n.Detail, n.hasClock, n.dropsLate = fmt.Sprintf("%s, grace %v", w.shape(), w.Grace), true, true
+	n.Detail = fmt.Sprintf("%s, grace %v", w.shape(), w.Grace)
+	n.hasClock = true
+	n.dropsLate = true
 	n.open = func(s *step) processor { return newWindowAggregator(s, store, w, a) }
 	return n
 }

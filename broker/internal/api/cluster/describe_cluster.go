@@ -88,7 +88,8 @@ func checkEndpoint(rc *request.Context, req *kmsg.DescribeClusterRequest, expect
 	unsupported := kerr.UnsupportedEndpointType
 	mismatched := kerr.MismatchedEndpointType
 	if req.Version == 0 {
-		unsupported, mismatched = kerr.InvalidRequest, kerr.InvalidRequest
+		unsupported = kerr.InvalidRequest
+		mismatched = kerr.InvalidRequest
 	}
 	if rc.OnControllerListener {
 		if err := rc.Authorize(kmsg.ACLOperationAlter, request.Cluster); err != nil {

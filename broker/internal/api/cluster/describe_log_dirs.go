@@ -49,7 +49,8 @@ func (h *Handlers) DescribeLogDirs(
 			resp.Dirs = append(resp.Dirs, d)
 			continue
 		}
-		d.TotalBytes, d.UsableBytes = info.TotalBytes, info.UsableBytes
+		d.TotalBytes = info.TotalBytes
+		d.UsableBytes = info.UsableBytes
 		d.IsCordoned = info.Cordoned && h.Image().MetadataVersion().CordoningSupported()
 		d.Topics = topicsOf(byDir[info.Path], current)
 		if cleanertag.IsRequested(req) {

@@ -34,7 +34,8 @@ type resourceResult = kmsg.IncrementalAlterConfigsResponseResource
 
 func newAlteration(t kmsg.ConfigResourceType, name string) alteration {
 	a := alteration{resource: resourceOf(t, name), result: kmsg.NewIncrementalAlterConfigsResponseResource()}
-	a.result.ResourceType, a.result.ResourceName = t, name
+	a.result.ResourceType = t
+	a.result.ResourceName = name
 	// Use UNKNOWN_SERVER_ERROR as the default result. It is overwritten when this node or the controller has processed
 	// the resource.
 	a.result.ErrorCode = kerr.UnknownServerError.Code
@@ -79,7 +80,8 @@ func (h *Handlers) AlterConfigs(
 		alterations[i].legacy = true
 		for _, c := range r.Configs {
 			op := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-			op.Name, op.Value = c.Name, c.Value
+			op.Name = c.Name
+			op.Value = c.Value
 			alterations[i].ops = append(alterations[i].ops, op)
 		}
 	}

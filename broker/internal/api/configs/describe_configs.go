@@ -30,13 +30,15 @@ func (h *Handlers) DescribeConfigs(
 	for i := range resources {
 		wanted := &resources[i]
 		r := kmsg.NewDescribeConfigsResponseResource()
-		r.ResourceType, r.ResourceName = wanted.ResourceType, wanted.ResourceName
+		r.ResourceType = wanted.ResourceType
+		r.ResourceName = wanted.ResourceName
 		resource := resourceOf(wanted.ResourceType, wanted.ResourceName)
 		err := rc.Authorize(kmsg.ACLOperationDescribeConfigs, aclResourceOf(resource))
 		if err == nil {
 			r.Configs, err = d.configs(resource, wanted.ConfigNames)
 		}
-		r.ErrorCode, r.ErrorMessage = protocol.Code(err), protocol.Message(err)
+		r.ErrorCode = protocol.Code(err)
+		r.ErrorMessage = protocol.Message(err)
 		if r.ErrorMessage == nil {
 			// If there is no error message, DescribeConfigs returns an empty string. Other APIs return null.
 			r.ErrorMessage = new(string)
@@ -249,7 +251,8 @@ func (h *Handlers) ListConfigResources(
 		}
 		for _, name := range namesOf(image, t, rc.Listener) {
 			r := kmsg.NewListConfigResourcesResponseConfigResource()
-			r.Name, r.Type = name, int8(t)
+			r.Name = name
+			r.Type = int8(t)
 			resp.ConfigResources = append(resp.ConfigResources, r)
 		}
 	}

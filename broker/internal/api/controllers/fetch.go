@@ -104,7 +104,8 @@ func (h *Handlers) fetchResponse(
 		p.DivergingEpoch.EndOffset = int64(d.Offset)
 	}
 	if s := f.Snapshot; s != nil {
-		p.SnapshotID.Epoch, p.SnapshotID.EndOffset = int32(s.Epoch), int64(s.Offset)
+		p.SnapshotID.Epoch = int32(s.Epoch)
+		p.SnapshotID.EndOffset = int64(s.Offset)
 	}
 	p.CurrentLeader.LeaderID = int32(kafka.NoNode)
 	p.CurrentLeader.LeaderEpoch = int32(f.Epoch)

@@ -30,7 +30,8 @@ func (h *Handlers) FetchSnapshot(
 	}
 	topic, wanted := &req.Topics[0], &req.Topics[0].Partitions[0]
 	p := kmsg.NewFetchSnapshotResponseTopicPartition()
-	p.Partition, p.Position = wanted.Partition, wanted.Position
+	p.Partition = wanted.Partition
+	p.Position = wanted.Position
 	p.SnapshotID.EndOffset = wanted.SnapshotID.EndOffset
 	p.SnapshotID.Epoch = wanted.SnapshotID.Epoch
 	leader, epoch, err := h.checkLeader(rc, kafka.LeaderEpoch(wanted.CurrentLeaderEpoch))
@@ -50,7 +51,8 @@ func (h *Handlers) FetchSnapshot(
 		p.CurrentLeader.LeaderID = int32(leader)
 	}
 	t := kmsg.NewFetchSnapshotResponseTopic()
-	t.Topic, t.Partitions = topic.Topic, append(t.Partitions, p)
+	t.Topic = topic.Topic
+	t.Partitions = append(t.Partitions, p)
 	resp := req.ResponseKind().(*kmsg.FetchSnapshotResponse)
 	resp.Topics = append(resp.Topics, t)
 	if reachable && req.Version >= snapshotEndpoints {

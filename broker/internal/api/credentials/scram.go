@@ -50,7 +50,8 @@ func (h *Handlers) DescribeUserScramCredentials(
 			err = kafka.Errorf(kerr.ResourceNotFound,
 				"Attempt to describe a user credential that does not exist: %s", user)
 		}
-		result.ErrorCode, result.ErrorMessage = protocol.Code(err), cmp.Or(protocol.Message(err), new(""))
+		result.ErrorCode = protocol.Code(err)
+		result.ErrorMessage = cmp.Or(protocol.Message(err), new(""))
 		resp.Results = append(resp.Results, result)
 	}
 	return resp, nil

@@ -83,7 +83,8 @@ func latestOffsetsRequest(sorted []kafka.TopicPartition) *kmsg.ListOffsetsReques
 		}
 		t := &req.Topics[len(req.Topics)-1]
 		p := kmsg.NewListOffsetsRequestTopicPartition()
-		p.Partition, p.Timestamp = tp.Partition, replica.LatestTimestamp
+		p.Partition = tp.Partition
+		p.Timestamp = replica.LatestTimestamp
 		t.Partitions = append(t.Partitions, p)
 	}
 	return req

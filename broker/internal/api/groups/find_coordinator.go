@@ -45,7 +45,8 @@ func (h *Handlers) FindCoordinator(
 		resp.NodeID = n.id
 		resp.Host = n.host
 		resp.Port = n.port
-		resp.ErrorCode, resp.ErrorMessage = protocol.Code(err), protocol.Message(err)
+		resp.ErrorCode = protocol.Code(err)
+		resp.ErrorMessage = protocol.Message(err)
 		var code *kerr.Error
 		switch {
 		case err == nil:
@@ -64,7 +65,8 @@ func (h *Handlers) FindCoordinator(
 		c.NodeID = n.id
 		c.Host = n.host
 		c.Port = n.port
-		c.ErrorCode, c.ErrorMessage = protocol.Code(err), cmp.Or(protocol.Message(err), noMessage)
+		c.ErrorCode = protocol.Code(err)
+		c.ErrorMessage = cmp.Or(protocol.Message(err), noMessage)
 		resp.Coordinators = append(resp.Coordinators, c)
 	}
 	return resp, nil

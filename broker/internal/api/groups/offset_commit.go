@@ -30,11 +30,14 @@ func (h *Handlers) OffsetCommit(
 			continue // Kafka omits a known topic without partitions from the response, but includes an unknown one.
 		}
 		rt := kmsg.NewOffsetCommitResponseTopic()
-		rt.Topic, rt.TopicID = t.Topic, t.TopicID
+		rt.Topic = t.Topic
+		rt.TopicID = t.TopicID
 		kt := kmsg.NewOffsetCommitRequestTopic()
 		if topic != nil {
-			rt.Topic, rt.TopicID = topic.Name, topic.ID
-			kt.Topic, kt.TopicID = topic.Name, topic.ID
+			rt.Topic = topic.Name
+			rt.TopicID = topic.ID
+			kt.Topic = topic.Name
+			kt.TopicID = topic.ID
 		}
 		if err != kerr.UnknownTopicID && rc.Authorize(kmsg.ACLOperationRead, request.Topic(rt.Topic)) != nil {
 			err = kerr.TopicAuthorizationFailed
@@ -49,7 +52,8 @@ func (h *Handlers) OffsetCommit(
 				continue
 			}
 			rp := kmsg.NewOffsetCommitResponseTopicPartition()
-			rp.Partition, rp.ErrorCode = p.Partition, code.Code
+			rp.Partition = p.Partition
+			rp.ErrorCode = code.Code
 			rt.Partitions = append(rt.Partitions, rp)
 		}
 		resp.Topics = append(resp.Topics, rt)

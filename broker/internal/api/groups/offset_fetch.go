@@ -56,7 +56,8 @@ func (h *Handlers) fetchOffsets(
 	}
 	for i := range denied {
 		g := kmsg.NewOffsetFetchResponseGroup()
-		g.Group, g.ErrorCode = denied[i].Group, kerr.GroupAuthorizationFailed.Code
+		g.Group = denied[i].Group
+		g.ErrorCode = kerr.GroupAuthorizationFailed.Code
 		results = append(results, g)
 	}
 	return results
@@ -91,7 +92,8 @@ func toGroupEntry(req *kmsg.OffsetFetchRequest) kmsg.OffsetFetchRequestGroup {
 	g.Topics = make([]kmsg.OffsetFetchRequestGroupTopic, len(req.Topics))
 	for i, t := range req.Topics {
 		g.Topics[i] = kmsg.NewOffsetFetchRequestGroupTopic()
-		g.Topics[i].Topic, g.Topics[i].Partitions = t.Topic, t.Partitions
+		g.Topics[i].Topic = t.Topic
+		g.Topics[i].Partitions = t.Partitions
 	}
 	return g
 }
@@ -106,7 +108,8 @@ func toLegacyTopics(topics []kmsg.OffsetFetchResponseGroupTopic) (flat []kmsg.Of
 			rp.Partition = p.Partition
 			rp.Offset = p.Offset
 			rp.LeaderEpoch = p.LeaderEpoch
-			rp.Metadata, rp.ErrorCode = p.Metadata, p.ErrorCode
+			rp.Metadata = p.Metadata
+			rp.ErrorCode = p.ErrorCode
 			rt.Partitions = append(rt.Partitions, rp)
 		}
 		flat = append(flat, rt)
@@ -129,7 +132,8 @@ func resolveTopics(
 	for _, t := range topics {
 		topic, err := topicOf(image, byID, t.Topic, t.TopicID)
 		if topic != nil {
-			t.Topic, t.TopicID = topic.Name, topic.ID
+			t.Topic = topic.Name
+			t.TopicID = topic.ID
 		}
 		if err != kerr.UnknownTopicID {
 			if rc.Authorize(kmsg.ACLOperationDescribe, request.Topic(t.Topic)) == nil {
@@ -141,13 +145,15 @@ func resolveTopics(
 			err = kerr.TopicAuthorizationFailed
 		}
 		rt := kmsg.NewOffsetFetchResponseGroupTopic()
-		rt.Topic, rt.TopicID = t.Topic, t.TopicID
+		rt.Topic = t.Topic
+		rt.TopicID = t.TopicID
 		for _, partition := range t.Partitions {
 			rp := kmsg.NewOffsetFetchResponseGroupTopicPartition()
 			rp.Partition = partition
 			rp.Offset = -1
 			rp.LeaderEpoch = -1
-			rp.ErrorCode, rp.Metadata = err.Code, new(string)
+			rp.ErrorCode = err.Code
+			rp.Metadata = new(string)
 			rt.Partitions = append(rt.Partitions, rp)
 		}
 		rejected = append(rejected, rt)

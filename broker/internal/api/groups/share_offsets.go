@@ -231,7 +231,8 @@ func (h *Handlers) DeleteShareGroupOffsets(
 		topic, err := h.resolveReadableTopic(rc, t.Topic)
 		rt.ErrorCode, rt.ErrorMessage = codeAndMessage(err)
 		if err == nil {
-			rt.TopicID, chosen[topic.ID] = topic.ID, true
+			rt.TopicID = topic.ID
+			chosen[topic.ID] = true
 		}
 		resp.Topics = append(resp.Topics, rt)
 	}

@@ -34,7 +34,8 @@ func (h *Handlers) TxnOffsetCommit(
 	for _, t := range req.Topics {
 		topic, err := topicOf(image, req.Version >= 6, t.Topic, t.TopicID)
 		if topic != nil {
-			t.Topic, t.TopicID = topic.Name, topic.ID
+			t.Topic = topic.Name
+			t.TopicID = topic.ID
 		}
 		if err != kerr.UnknownTopicID && rc.Authorize(kmsg.ACLOperationRead, request.Topic(t.Topic)) != nil {
 			err = kerr.TopicAuthorizationFailed

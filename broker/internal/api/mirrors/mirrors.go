@@ -189,7 +189,8 @@ func hideNames(m *mirrortag.Mirror, hidesTopic, hidesGroup func(string) bool) {
 	mask := func(patterns []string, hides func(string) bool) {
 		for i, pattern := range patterns {
 			if hides(strings.ReplaceAll(pattern, `\.`, ".")) {
-				hidden, patterns[i] = append(hidden, strconv.Quote(pattern)), mirrortag.Hidden
+				hidden = append(hidden, strconv.Quote(pattern))
+				patterns[i] = mirrortag.Hidden
 			}
 		}
 	}

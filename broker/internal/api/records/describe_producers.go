@@ -82,7 +82,8 @@ func (h *Handlers) describeProducers(tp kafka.TopicPartition, err error) kmsg.De
 			active := kmsg.NewDescribeProducersResponseTopicPartitionActiveProducer()
 			active.ProducerID = int64(p.ProducerID)
 			active.ProducerEpoch = int32(p.ProducerEpoch)
-			active.LastSequence, active.LastTimestamp = p.LastSequence, p.LastTimestamp
+			active.LastSequence = p.LastSequence
+			active.LastTimestamp = p.LastTimestamp
 			active.CoordinatorEpoch = p.CoordinatorEpoch
 			active.CurrentTxnStartOffset = int64(p.CurrentTxnFirstOffset)
 			result.ActiveProducers = append(result.ActiveProducers, active)
@@ -110,7 +111,8 @@ func (h *Handlers) addDiagnostics(
 		from = kafka.Offset(queue.StartOffset)
 	}
 	seen := r.Observe(from, isolation)
-	seen.Queue, seen.DeadLetterProblem = queue, deadLetterProblem
+	seen.Queue = queue
+	seen.DeadLetterProblem = deadLetterProblem
 	if !rc.Allows(kmsg.ACLOperationDescribeConfigs, request.Topic(tp.Topic)) {
 		seen.Retention = observed.Retention{}
 	}

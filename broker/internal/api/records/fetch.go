@@ -79,7 +79,8 @@ func newFetchRequest(h *Handlers, rc request.Context, r *network.Request) *fetch
 	f, ok := fetchRequestPool.Get().(*fetchRequest)
 	if !ok {
 		f = new(fetchRequest)
-		f.releaseFunc, f.forceCompleteFunc = f.release, f.forceComplete
+		f.releaseFunc = f.release
+		f.forceCompleteFunc = f.forceComplete
 		f.fetch.Done = f.respond
 		f.fetch.Freed = f.release
 		f.fetch.RefreshPartitions = f.addChangedPartitions
@@ -115,7 +116,8 @@ func (f *fetchRequest) release() {
 	f.response = fetchResponse{buf: f.response.buf[:0], gaps: f.response.gaps[:0]}
 	f.fetch.Partitions = f.fetch.Partitions[:0]
 	f.fetch.Results = f.fetch.Results[:0]
-	f.hints, f.requested = f.hints[:0], f.requested[:0]
+	f.hints = f.hints[:0]
+	f.requested = f.requested[:0]
 	f.results = f.results[:0]
 	f.included = f.included[:0]
 	f.parts = f.parts[:0]
@@ -275,7 +277,8 @@ func (f *fetchRequest) params() replica.FetchParams {
 			p.ReplicaEpoch = kafka.BrokerEpoch(f.req.ReplicaState.Epoch)
 		}
 	case f.isRepair:
-		p.Isolation, p.ForRepair = replica.ReadLogEnd, true
+		p.Isolation = replica.ReadLogEnd
+		p.ForRepair = true
 	case f.req.IsolationLevel == readCommitted:
 		p.Isolation = replica.ReadCommitted
 	}
@@ -323,7 +326,8 @@ func (f *fetchRequest) resolveReadableTopic(
 	image *metadata.Image, p *fetchsession.Partition,
 ) (name string, topic *metadata.Topic, err error) {
 	if f.req.Version < fetchTopicIDs {
-		name, topic = p.Topic, image.Topic(p.Topic)
+		name = p.Topic
+		topic = image.Topic(p.Topic)
 	} else {
 		topic = image.TopicByID(p.TopicID)
 		if topic == nil {

@@ -84,7 +84,8 @@ func (h *Handlers) leaderHint(
 		return node{id: kafka.NoNode}, kafka.NoLeaderEpoch, false
 	}
 	view := h.Router.ViewOf(rc, image)
-	leader, epoch = node{id: view.Leader(tp.Topic, p)}, p.LeaderEpoch
+	leader = node{id: view.Leader(tp.Topic, p)}
+	epoch = p.LeaderEpoch
 	b := image.Broker(leader.id)
 	if b == nil {
 		return leader, epoch, false

@@ -77,7 +77,8 @@ func (h *Handlers) InitProducerID(ctx context.Context, rc *request.Context, req 
 		return nil, err
 	}
 	resp := old.ResponseKind().(*kmsg.InitProducerIDResponse)
-	resp.ProducerID, resp.ProducerEpoch = assigned.ProducerID, assigned.ProducerEpoch
+	resp.ProducerID = assigned.ProducerID
+	resp.ProducerEpoch = assigned.ProducerEpoch
 	return resp, nil
 }
 

@@ -186,7 +186,8 @@ func (h *Handlers) offsetResponse(
 ) kmsg.ListOffsetsResponseTopicPartition {
 	resp := kmsg.NewListOffsetsResponseTopicPartition()
 	resp.Partition = tp.Partition
-	resp.Offset, resp.Timestamp = int64(result.Offset), result.Timestamp
+	resp.Offset = int64(result.Offset)
+	resp.Timestamp = result.Timestamp
 	if version >= 4 {
 		resp.LeaderEpoch = int32(result.LeaderEpoch)
 	}

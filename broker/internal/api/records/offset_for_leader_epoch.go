@@ -36,7 +36,8 @@ func (h *Handlers) OffsetForLeaderEpoch(
 			result := kmsg.NewOffsetForLeaderEpochResponseTopicPartition()
 			result.Partition = p.Partition
 			result.ErrorCode = h.codeOf(kmsg.OffsetForLeaderEpoch, tp, err)
-			result.LeaderEpoch, result.EndOffset = int32(epoch), int64(end)
+			result.LeaderEpoch = int32(epoch)
+			result.EndOffset = int64(end)
 			topic.Partitions = append(topic.Partitions, result)
 		}
 		resp.Topics = append(resp.Topics, topic)

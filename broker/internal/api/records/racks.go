@@ -67,7 +67,8 @@ func (f *fetchRequest) leaderOffsets(
 ) map[kafka.TopicPartition]kafka.Offset {
 	req := kmsg.NewPtrListOffsetsRequest()
 	// A replica gets the log end offset instead of the high watermark. Version 4 is the first one with leader epochs.
-	req.Version, req.ReplicaID = 4, int32(f.rc.Node.ID)
+	req.Version = 4
+	req.ReplicaID = int32(f.rc.Node.ID)
 	for _, i := range indexes {
 		w := &f.fetch.Partitions[i]
 		req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{

@@ -116,7 +116,8 @@ func groupByTopic(all []share.Outcome) (topics [][]share.Outcome) {
 	slices.SortStableFunc(all, func(a, b share.Outcome) int { return bytes.Compare(a.TopicID[:], b.TopicID[:]) })
 	for first, i := 0, 1; i <= len(all); i++ {
 		if i == len(all) || all[i].TopicID != all[first].TopicID {
-			topics, first = append(topics, all[first:i]), i
+			topics = append(topics, all[first:i])
+			first = i
 		}
 	}
 	return topics

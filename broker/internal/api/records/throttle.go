@@ -69,7 +69,8 @@ func (f *fetchRequest) throttle() (withheld bool) {
 	records, overhead := 0, bytesPerResponse
 	for i := range f.fetch.Results {
 		if got := &f.fetch.Results[i]; got.Records.Size > 0 || got.Err != nil || !f.session.IsIncremental() {
-			records, overhead = records+got.Records.Size, overhead+bytesPerPartition
+			records += got.Records.Size
+			overhead += bytesPerPartition
 		}
 	}
 	if f.isFromReplica() && !f.forbidden {

@@ -120,7 +120,8 @@ func (b *announcementBudget) take(rc *request.Context, limit int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if time.Since(b.since) >= renewalInterval {
-		b.since, b.used = time.Now(), map[string]int{}
+		b.since = time.Now()
+		b.used = map[string]int{}
 	}
 	if b.used[owner] >= limit {
 		return false

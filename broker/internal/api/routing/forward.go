@@ -50,8 +50,10 @@ func (h Handlers) Serve(ctx context.Context, rc *request.Context, f Forwarded) (
 	}
 	// Without an authorizer everything is allowed, and without a rack nothing is forwarded again.
 	inner := *rc
-	inner.Key, inner.Version = f.Key, f.Version
-	inner.Node.Authorizer, inner.Node.Rack = nil, ""
+	inner.Key = f.Key
+	inner.Version = f.Version
+	inner.Node.Authorizer = nil
+	inner.Node.Rack = ""
 	var resp kmsg.Response
 	rc.Wait(func() { resp = handle(ctx, &inner, req) })
 	return resp.AppendTo(nil), nil

@@ -106,7 +106,8 @@ func (d *deleteFilter) allows(t *kmsg.DeleteTopicsRequestTopic) bool {
 		err = errDuplicateTopic
 	} else {
 		index = len(d.rejected)
-		d.indexes[key], d.rejected = index, append(d.rejected, result)
+		d.indexes[key] = index
+		d.rejected = append(d.rejected, result)
 	}
 	d.rejected[index].ErrorCode = protocol.Code(err)
 	d.rejected[index].ErrorMessage = protocol.Message(err)

@@ -217,11 +217,13 @@ func DefaultSettings(static *config.Static, name string) kmsg.CreateTopicsReques
 		addConfigs(&t, "cleanup.policy", "delete", "retention.ms", "-1", "retention.bytes", "-1",
 			"unclean.leader.election.enable", "false", "min.insync.replicas", strconv.Itoa(b.Store.MetadataMinISR))
 	case b.AuditTopic:
-		t.NumPartitions, t.ReplicationFactor = 1, b.OffsetsTopicReplicationFactor
+		t.NumPartitions = 1
+		t.ReplicationFactor = b.OffsetsTopicReplicationFactor
 		addConfigs(&t, "cleanup.policy", "delete", "retention.ms", "-1", "retention.bytes", fmt.Sprint(b.AuditMaxBytes),
 			"segment.bytes", fmt.Sprint(min(b.AuditMaxBytes/10, 1<<30)), "max.message.bytes", fmt.Sprint(1<<20))
 	default:
-		t.NumPartitions, t.ReplicationFactor = -1, -1
+		t.NumPartitions = -1
+		t.ReplicationFactor = -1
 		explicit := static.Explicit()
 		if _, ok := explicit["num.partitions"]; ok {
 			t.NumPartitions = int32(b.NumPartitions)
@@ -237,7 +239,8 @@ func DefaultSettings(static *config.Static, name string) kmsg.CreateTopicsReques
 func addConfigs(t *kmsg.CreateTopicsRequestTopic, pairs ...string) {
 	for i := 0; i+1 < len(pairs); i += 2 {
 		entry := kmsg.NewCreateTopicsRequestTopicConfig()
-		entry.Name, entry.Value = pairs[i], &pairs[i+1]
+		entry.Name = pairs[i]
+		entry.Value = &pairs[i+1]
 		t.Configs = append(t.Configs, entry)
 	}
 }

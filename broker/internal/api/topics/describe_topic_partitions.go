@@ -58,7 +58,8 @@ func (h *Handlers) DescribeTopicPartitions(
 
 func cursorAt(topic string, partition int32) *kmsg.DescribeTopicPartitionsResponseNextCursor {
 	c := kmsg.NewDescribeTopicPartitionsResponseNextCursor()
-	c.Topic, c.Partition = topic, partition
+	c.Topic = topic
+	c.Partition = partition
 	return &c
 }
 

@@ -193,14 +193,16 @@ func (d *describer) requestedTopic(key topicKey, byID bool) kmsg.MetadataRespons
 	if byID {
 		topic = d.image.TopicByID(key.id)
 		if topic == nil {
-			t.TopicID, t.ErrorCode = key.id, kerr.UnknownTopicID.Code
+			t.TopicID = key.id
+			t.ErrorCode = kerr.UnknownTopicID.Code
 			return t
 		}
 		key.name = topic.Name
 	}
 	_, forbidden := slices.BinarySearch(d.forbidden, key.name)
 	if err := d.rc.Authorize(kmsg.ACLOperationDescribe, request.Topic(key.name)); err != nil || forbidden {
-		t.TopicID, t.ErrorCode = key.id, kerr.TopicAuthorizationFailed.Code
+		t.TopicID = key.id
+		t.ErrorCode = kerr.TopicAuthorizationFailed.Code
 		if !byID {
 			t.Topic = &key.name // A request by ID must not reveal the name of an unauthorized topic.
 		}
@@ -256,9 +258,11 @@ func (d *describer) partition(
 	leader := d.image.Broker(kafka.NodeID(p.Leader))
 	switch {
 	case leader == nil:
-		p.Leader, p.ErrorCode = -1, kerr.LeaderNotAvailable.Code
+		p.Leader = -1
+		p.ErrorCode = kerr.LeaderNotAvailable.Code
 	case !hasListener(leader, d.rc.Listener):
-		p.Leader, p.ErrorCode = -1, kerr.ListenerNotFound.Code
+		p.Leader = -1
+		p.ErrorCode = kerr.ListenerNotFound.Code
 		if d.version < 6 {
 			p.ErrorCode = kerr.LeaderNotAvailable.Code
 		}

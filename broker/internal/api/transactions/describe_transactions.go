@@ -25,7 +25,8 @@ func (h *Handlers) DescribeTransactions(
 		if !seen[id] {
 			seen[id] = true
 			d, err := h.describe(ctx, rc, id, withKeptCommit)
-			d.TransactionalID, d.ErrorCode = id, protocol.Code(err)
+			d.TransactionalID = id
+			d.ErrorCode = protocol.Code(err)
 			resp.TransactionStates = append(resp.TransactionStates, d)
 		}
 	}

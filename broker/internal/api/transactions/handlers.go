@@ -62,6 +62,7 @@ func (h *Handlers) EndTxn(
 		return nil, rc.TransactionError(err)
 	}
 	resp := req.ResponseKind().(*kmsg.EndTxnResponse)
-	resp.ProducerID, resp.ProducerEpoch = int64(next.ID), int16(next.Epoch)
+	resp.ProducerID = int64(next.ID)
+	resp.ProducerEpoch = int16(next.Epoch)
 	return resp, nil
 }

@@ -82,7 +82,8 @@ func unknownStates(names []string) (unknown []string) {
 	}
 	for _, name := range names {
 		if !seen[name] {
-			seen[name], unknown = true, append(unknown, name)
+			seen[name] = true
+			unknown = append(unknown, name)
 		}
 	}
 	return unknown

@@ -208,7 +208,8 @@ func (s *state) endedFloods(now time.Time) map[key]int {
 	if !s.omitted || now.Sub(s.lastScan) < scanInterval {
 		return nil
 	}
-	s.lastScan, s.omitted = now, false
+	s.lastScan = now
+	s.omitted = false
 	var ended map[key]int
 	for which, k := range s.buckets {
 		switch {
@@ -219,7 +220,8 @@ func (s *state) endedFloods(now time.Time) map[key]int {
 			if ended == nil {
 				ended = make(map[key]int)
 			}
-			ended[which], k.omitted = k.omitted, 0
+			ended[which] = k.omitted
+			k.omitted = 0
 		}
 	}
 	return ended

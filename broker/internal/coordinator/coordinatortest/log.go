@@ -233,7 +233,8 @@ func (l *Log) FailAppends(errs ...error) {
 func (l *Log) ClearFailures() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.appendErrs, l.readErrs = nil, nil
+	l.appendErrs = nil
+	l.readErrs = nil
 }
 
 // FailReads makes the next reads return these errors in order.

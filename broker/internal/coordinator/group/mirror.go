@@ -52,7 +52,9 @@ func (s *Service) ImportMirrored(ctx context.Context, saved Saved) error {
 			if !e.old.IsMirrored {
 				return false
 			}
-			e.next.Offset, e.next.LeaderEpoch, e.next.Metadata = e.old.Offset, e.old.LeaderEpoch, e.old.Metadata
+			e.next.Offset = e.old.Offset
+			e.next.LeaderEpoch = e.old.LeaderEpoch
+			e.next.Metadata = e.old.Metadata
 		}
 		if e.topic.State != mirrortag.Mirroring {
 			skipped = ErrNoLongerMirrored
@@ -71,7 +73,8 @@ func (s *Service) ImportMirrored(ctx context.Context, saved Saved) error {
 		if isSame && e.isRecent() {
 			e.next.IsMirrored = false
 		} else if isSame && e.isOriginal() {
-			e.next.IsMirrored, e.next.CommitTimestamp = false, e.old.CommitTimestamp
+			e.next.IsMirrored = false
+			e.next.CommitTimestamp = e.old.CommitTimestamp
 		}
 		// Write an unchanged offset again from time to time, so that most of its retention remains after a failover.
 		isFresh := e.old.IsMirrored == e.next.IsMirrored &&
@@ -152,7 +155,9 @@ func (s *Shard) rewriteOffsets(
 		}
 		key := offset.Key{Group: id, Topic: topic.Name, Partition: o.Partition}
 		e.old, e.exists = s.offsets.Get(key)
-		e.isCopy, e.isLogStart, e.isLimited = o.IsPassive, o.IsLogStart, o.IsLimited
+		e.isCopy = o.IsPassive
+		e.isLogStart = o.IsLogStart
+		e.isLimited = o.IsLimited
 		e.next = offset.Committed{
 			Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Metadata: o.Metadata, TopicID: o.TopicID,
 			CommitTimestamp: now.UnixMilli(), ExpireTimestamp: offset.NoExpiry, IsMirrored: true,
@@ -390,13 +395,15 @@ func (s *Service) LimitMirrored(ctx context.Context, all []Limit) error {
 		beyond, starts := Saved{Group: g.Group}, map[common.Partition]int64{}
 		for _, o := range g.Offsets {
 			if limit, ok := limits[o.partition()]; ok && (o.Offset > limit.Offset || g.IsShare && limit.IsTruncated) {
-				o.Offset, o.LeaderEpoch = min(o.Offset, limit.Offset), kafka.NoLeaderEpoch
+				o.Offset = min(o.Offset, limit.Offset)
+				o.LeaderEpoch = kafka.NoLeaderEpoch
 				beyond.Offsets, starts[o.partition()] = append(beyond.Offsets, o), int64(o.Offset)
 			}
 		}
 		if !g.IsShare {
 			errs = append(errs, s.rewriteOffsets(ctx, beyond, func(e *offsetEdit) bool {
-				e.next.IsMirrored, e.next.CommitTimestamp = e.old.IsMirrored, e.old.CommitTimestamp
+				e.next.IsMirrored = e.old.IsMirrored
+				e.next.CommitTimestamp = e.old.CommitTimestamp
 				return e.topic.State.IsReadOnly() && e.old.Offset > e.next.Offset
 			}))
 		} else if err := s.alterMirroredShareOffsets(ctx, g.Group, starts); errors.Is(err, ErrUsedLocally) {

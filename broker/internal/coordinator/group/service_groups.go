@@ -39,7 +39,8 @@ func (s *Service) byPartition(ids []string) (tps []kafka.TopicPartition, idsOf [
 		i := slices.Index(tps, tp)
 		if i < 0 {
 			i = len(tps)
-			tps, idsOf = append(tps, tp), append(idsOf, nil)
+			tps = append(tps, tp)
+			idsOf = append(idsOf, nil)
 		}
 		idsOf[i] = append(idsOf[i], id)
 	}
@@ -191,7 +192,8 @@ func (s *Service) OffsetCommit(ctx context.Context, req *kmsg.OffsetCommitReques
 	resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
 	for _, t := range req.Topics {
 		rt := kmsg.NewOffsetCommitResponseTopic()
-		rt.Topic, rt.TopicID = t.Topic, t.TopicID
+		rt.Topic = t.Topic
+		rt.TopicID = t.TopicID
 		for _, p := range t.Partitions {
 			rp := kmsg.NewOffsetCommitResponseTopicPartition()
 			rp.Partition = p.Partition
@@ -217,7 +219,8 @@ func (s *Service) TxnOffsetCommit(
 	resp := req.ResponseKind().(*kmsg.TxnOffsetCommitResponse)
 	for _, t := range req.Topics {
 		rt := kmsg.NewTxnOffsetCommitResponseTopic()
-		rt.Topic, rt.TopicID = t.Topic, t.TopicID
+		rt.Topic = t.Topic
+		rt.TopicID = t.TopicID
 		for _, p := range t.Partitions {
 			rp := kmsg.NewTxnOffsetCommitResponseTopicPartition()
 			rp.Partition = p.Partition

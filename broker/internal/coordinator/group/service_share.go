@@ -101,7 +101,8 @@ func (s *Service) SharePartitions(
 ) (partitions common.Assignment, origins map[common.Partition]share.Origin, _ error) {
 	errs := s.read(ctx, []kafka.TopicPartition{s.runtime.PartitionOf(id)}, func(_ int, shard *Shard) {
 		if g, err := find[*share.Group](shard, share.Kind, id); err == nil {
-			partitions, origins = g.Initialized(), g.Origins()
+			partitions = g.Initialized()
+			origins = g.Origins()
 		}
 	})
 	if errs[0] != nil {

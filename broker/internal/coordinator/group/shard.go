@@ -212,7 +212,8 @@ func (s *Shard) updateClassic(now time.Time, g *classic.Group, f func() *classic
 			s.log.Error("A group was reset because of a bug in Moldau; its members must rejoin", "group", g.ID(),
 				"panic", cause, "stack", string(debug.Stack()))
 			g.Reset(now)
-			r, err = result{}, kerr.UnknownMemberID
+			r = result{}
+			err = kerr.UnknownMemberID
 		}
 	}()
 	store := f()
@@ -307,7 +308,8 @@ func (s *Shard) joinGroup(
 	}
 	if req.MemberID != "" {
 		resp := kmsg.NewPtrJoinGroupResponse()
-		resp.MemberID, resp.ErrorCode = req.MemberID, kerr.UnknownMemberID.Code
+		resp.MemberID = req.MemberID
+		resp.ErrorCode = kerr.UnknownMemberID.Code
 		reply(resp)
 		return result{}, nil
 	}
@@ -319,7 +321,8 @@ func (s *Shard) joinGroup(
 		return created.StoreNew()
 	})
 	if len(r.Records) > 0 {
-		r.Records, r.Atomic = append(replaced, r.Records...), true
+		r.Records = append(replaced, r.Records...)
+		r.Atomic = true
 	}
 	return r, err
 }
@@ -391,7 +394,8 @@ func (s *Shard) describeGroups(ids []string, version int16) []kmsg.DescribeGroup
 			if s.groups[id] != nil {
 				err = kafka.Errorf(kerr.GroupIDNotFound, "Group %s is not a classic group.", id)
 			}
-			d.ErrorCode, d.ErrorMessage = protocol.Code(err), protocol.Message(err)
+			d.ErrorCode = protocol.Code(err)
+			d.ErrorMessage = protocol.Message(err)
 		}
 		described = append(described, d)
 	}

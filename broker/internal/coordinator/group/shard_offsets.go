@@ -146,7 +146,8 @@ func offsetFetchResponse(group string, topics []topicOffsets) kmsg.OffsetFetchRe
 	for i := range topics {
 		t := &topics[i]
 		rt := kmsg.NewOffsetFetchResponseGroupTopic()
-		rt.Topic, rt.TopicID = t.Topic, t.TopicID
+		rt.Topic = t.Topic
+		rt.TopicID = t.TopicID
 		rt.Partitions = make([]kmsg.OffsetFetchResponseGroupTopicPartition, len(t.Partitions))
 		for i, partition := range t.Partitions {
 			rp := &rt.Partitions[i]

@@ -56,7 +56,8 @@ func mergeDuplicates(all []RequestPartition) (merged []RequestPartition) {
 		if i, ok := index[n.Partition]; ok {
 			merged[i].Acknowledgements = append(merged[i].Acknowledgements, n.Acknowledgements...)
 		} else {
-			index[n.Partition], merged = len(merged), append(merged, n)
+			index[n.Partition] = len(merged)
+			merged = append(merged, n)
 		}
 	}
 	return merged

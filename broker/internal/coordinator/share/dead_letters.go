@@ -318,8 +318,10 @@ func (b *dlqWriter) add(key, value []byte, original ...record.Header) {
 		}
 	}
 	if record.HeaderSize+size+copied > b.maxBatchSize {
-		key, value = nil, nil
-		headers, copied = headers[:own], 0
+		key = nil
+		value = nil
+		headers = headers[:own]
+		copied = 0
 	}
 	b.full = b.batch.Count() > 0 && b.batch.Len()+size+copied > min(b.maxBatchSize, maxDLQWriteSize)
 	if b.full {

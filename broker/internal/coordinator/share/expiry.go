@@ -90,7 +90,8 @@ func (s *expiryScan) split(data []byte) (hasExpired bool) {
 		// An expired part must not include offsets that compaction has removed, because it is counted.
 		if last == nil || last.Expired != expired || expired && last.End != at {
 			s.parts = append(s.parts, sharepartition.LogBatch{First: at, Expired: expired})
-			last, hasExpired = &s.parts[len(s.parts)-1], hasExpired || expired
+			last = &s.parts[len(s.parts)-1]
+			hasExpired = hasExpired || expired
 		}
 		last.End = at + 1
 		return !hasExpired || len(s.parts) < maxScanParts

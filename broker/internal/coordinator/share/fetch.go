@@ -123,7 +123,8 @@ func (f *fetchState) await(ctx context.Context, deadline time.Time) (waited time
 		select {
 		case <-f.waiter.Signal:
 		case <-timer.C:
-			last, f.MinBytes = true, 0
+			last = true
+			f.MinBytes = 0
 		case <-f.session.ended:
 			last = true
 		case <-ctx.Done():
@@ -236,9 +237,11 @@ func (f *fetchState) acquireLocked(src *fetchPartition, got *replica.FetchResult
 	first := src.acquired[0].FirstOffset
 	last := src.acquired[len(src.acquired)-1].LastOffset
 	seen = slices.DeleteFunc(seen, func(e segment.Extent) bool { return e.End <= first || e.First > last })
-	src.records, got.Records = got.Records, storage.Slice{}
+	src.records = got.Records
+	got.Records = storage.Slice{}
 	src.records.Narrow(seen[0], seen[len(seen)-1])
-	f.gotRecords, f.MaxBytes = true, max(0, f.MaxBytes-src.records.Size)
+	f.gotRecords = true
+	f.MaxBytes = max(0, f.MaxBytes-src.records.Size)
 	for _, b := range src.acquired {
 		f.MaxRecords -= int(b.Len())
 	}

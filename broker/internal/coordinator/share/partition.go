@@ -301,7 +301,8 @@ func (p *partition) persist(api kmsg.Key, state sharestate.State) (sharestate.St
 func (p *partition) persistAs(
 	leaderEpoch kafka.LeaderEpoch, api kmsg.Key, state sharestate.State,
 ) (sharestate.State, error) {
-	state.StateEpoch, state.LeaderEpoch = p.stateEpoch, leaderEpoch
+	state.StateEpoch = p.stateEpoch
+	state.LeaderEpoch = leaderEpoch
 	for {
 		a := p.persister.execute(p.ctx, sharestate.Request{API: api, Key: p.key, State: state})[0]
 		switch {

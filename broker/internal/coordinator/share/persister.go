@@ -99,11 +99,13 @@ func (p *Persister) execute(ctx context.Context, all ...sharestate.Request) []st
 			send = func(_ sharestate.Request, done func(stateResult)) { done(unavailableResult(err)) }
 		}
 		sent, at := all, indexes
-		all, indexes = nil, nil
+		all = nil
+		indexes = nil
 		for i, a := range runAll(ctx, sent, send) {
 			results[at[i]] = a
 			if p.isTransient(sent[i].Key, a.err) {
-				all, indexes = append(all, sent[i]), append(indexes, at[i])
+				all = append(all, sent[i])
+				indexes = append(indexes, at[i])
 			}
 		}
 		return len(all) == 0

@@ -90,7 +90,8 @@ func (s *Service) findOrOpenSession(ctx context.Context, req *Request) (*session
 				"cluster; open a new session with only existing partitions")
 		}
 		e := &entry{Partition: n.Partition}
-		sn.entries, sn.byName[n.Partition] = append(sn.entries, e), e
+		sn.entries = append(sn.entries, e)
+		sn.byName[n.Partition] = e
 	}
 	sn.forgetLocked(req.Fetch.Forgotten)
 	return sn, nil
@@ -159,5 +160,6 @@ func (s *Service) removeLocked(sn *session) {
 	for _, e := range sn.entries {
 		e.dropLocked()
 	}
-	sn.entries, sn.byName = nil, nil
+	sn.entries = nil
+	sn.byName = nil
 }

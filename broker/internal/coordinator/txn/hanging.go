@@ -47,7 +47,8 @@ func (s *Service) scanOpenTransactions(ctx context.Context) {
 			o := openTxn{tp, e.CurrentTxnFirstOffset}
 			since[o] = now
 			if first, seen := before[o]; seen {
-				since[o], suspects[o] = first, e
+				since[o] = first
+				suspects[o] = e
 			}
 			if now.Sub(since[o]) > s.opts.Config().TransactionMaxTimeout+lateTransactionMargin {
 				late[tp] = true

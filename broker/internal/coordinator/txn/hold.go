@@ -72,7 +72,8 @@ func (s *Service) awaitCommits(ctx context.Context) error {
 			if err := s.runtime.Write(ctx, tp, func(sh *shard, _ time.Time) (txnstate.Result, error) {
 				for id, t := range sh.All() {
 					if t.State == txnstate.PrepareCommit {
-						committing, ended = id, sh.markersWrittenChan(id)
+						committing = id
+						ended = sh.markersWrittenChan(id)
 						break
 					}
 				}

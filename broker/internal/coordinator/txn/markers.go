@@ -57,7 +57,8 @@ func (s *Service) WriteMarkers(ctx context.Context, all []Markers) []Failures {
 			default:
 				var a replica.Appended
 				if a, err = appends.Append(r, batch.Clone(), replica.AcksAll, appendOpts); err == nil {
-					appended, records = append(appended, a), append(records, target{i, tp})
+					appended = append(appended, a)
+					records = append(records, target{i, tp})
 				}
 				err = r.MarkerError(err)
 			}

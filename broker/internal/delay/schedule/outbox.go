@@ -59,7 +59,9 @@ func (o *Outbox) finish(b *record.Builder) record.Batch {
 // Delivery returns the batch for the target, or nil if the outbox is empty.
 func (o *Outbox) Delivery(timestampMs int64) record.Batch {
 	options := record.NewOptions(0)
-	options.ProducerID, options.ProducerEpoch, options.BaseSequence = o.ProducerID, 0, o.Sequence
+	options.ProducerID = o.ProducerID
+	options.ProducerEpoch = 0
+	options.BaseSequence = o.Sequence
 	b := record.NewBuilder(options)
 	for r := range o.Messages.All() {
 		b.Append(timestampMs, r.Key, r.Value, r.Headers...)
@@ -89,7 +91,8 @@ func (s *Schedule) Take(
 			isFull = true
 			break
 		}
-		o.Messages, o.Count = append(o.Messages, e.Message...), o.Count+1
+		o.Messages = append(o.Messages, e.Message...)
+		o.Count++
 		receipt.Value = strconv.AppendInt(receipt.Value[:0], int64(e.Offset), 10)
 		b.Append(0, (&kbin.Reader{Src: e.Message}).VarintBytes(), nil, receipt)
 	}

@@ -105,8 +105,10 @@ func (s *Schedule) Commit(next kafka.Offset, epoch kafka.LeaderEpoch) error {
 		}
 		s.update(u, old)
 	}
-	s.Next, s.Epoch = next, epoch
-	s.updates, s.receipts = nil, 0
+	s.Next = next
+	s.Epoch = epoch
+	s.updates = nil
+	s.receipts = 0
 	position, err := binary.Append(nil, binary.BigEndian, s.Position)
 	if err != nil {
 		return err

@@ -85,7 +85,8 @@ func (c *Clock) Observe(peer kafka.NodeID, sent time.Time, r Reading) {
 	defer c.mu.Unlock()
 	// A slow response leads to wide bounds, which would delay records. Keep the earlier bounds if they still fit.
 	if old, ok := c.peers[peer]; ok && old.low <= o.high && o.low <= old.high {
-		o.low, o.high = max(o.low, old.low-maxDrift), min(o.high, old.high+maxDrift)
+		o.low = max(o.low, old.low-maxDrift)
+		o.high = min(o.high, old.high+maxDrift)
 	}
 	o.passed = o.low + min(0, r.System.Sub(r.Steady))
 	c.peers[peer] = o

@@ -195,7 +195,8 @@ func (b *Balancer) update(now time.Time, image *metadata.Image) bool {
 		if b.index == nil || !b.index.followBrokers(image) {
 			b.index = newIndex(image)
 		}
-		b.brokersChangedAt, b.disturbedAt = now, now
+		b.brokersChangedAt = now
+		b.disturbedAt = now
 		b.outdated = true
 	}
 	b.updateBrokers(now)
@@ -230,7 +231,8 @@ func (b *Balancer) replan(now time.Time) {
 	}
 	previous := b.plan
 	b.plan = b.makePlan(now, b.settings.Mode)
-	b.plannedAt, b.outdated = now, false
+	b.plannedAt = now
+	b.outdated = false
 	b.logNewStalls(previous.stalls, b.plan.stalls)
 }
 

@@ -92,11 +92,13 @@ func (b *Balancer) updateBrokers(now time.Time) {
 	// replicas would overload the other brokers.
 	if offline > 1 && offline*3 >= remaining {
 		for i := range brokers {
-			brokers[i].outage, brokers[i].missing = brokers[i].missing, false
+			brokers[i].outage = brokers[i].missing
+			brokers[i].missing = false
 		}
 	}
 	if !slices.Equal(brokers, b.brokers) {
-		b.brokers, b.outdated = brokers, true
+		b.brokers = brokers
+		b.outdated = true
 	}
 	for id := range b.brokerStates {
 		if _, exists := slices.BinarySearch(ids, id); !exists {

@@ -73,7 +73,8 @@ func (x *index) followBrokers(image *metadata.Image) bool {
 			return false
 		}
 	}
-	x.brokers, x.brokersChanged = brokers, false
+	x.brokers = brokers
+	x.brokersChanged = false
 	return true
 }
 
@@ -134,7 +135,8 @@ func (x *index) violatesRacks(replicas []kafka.NodeID) bool {
 				n++
 			}
 		}
-		fewest, most = min(fewest, n), max(most, n)
+		fewest = min(fewest, n)
+		most = max(most, n)
 	}
 	return most-fewest >= 2
 }

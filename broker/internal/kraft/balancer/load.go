@@ -82,7 +82,8 @@ func (b *Balancer) Heartbeat(
 	now time.Time, image *metadata.Image, id kafka.NodeID, supported bool, report *loadreport.Report,
 ) (requestReport bool) {
 	state := b.brokerState(id)
-	state.heardFrom, state.supportsReports = true, supported
+	state.heardFrom = true
+	state.supportsReports = supported
 	if b.index == nil || !supported {
 		return false
 	}
@@ -143,7 +144,8 @@ func (b *Balancer) storeLoads(image *metadata.Image, from kafka.NodeID, report *
 			}
 			switch load := &stored[r.ID]; {
 			case partition.Leader == from:
-				load.known, load.size = true, max(r.SizeBytes, 0)
+				load.known = true
+				load.size = max(r.SizeBytes, 0)
 				load.traffic += weight * (float64(max(r.TrafficBytes, 0))/seconds - load.traffic)
 			case slices.Contains(partition.AddingReplicas, from):
 				load.copied = max(r.SizeBytes, 0)
@@ -181,7 +183,8 @@ func (b *Balancer) room(id kafka.NodeID, percent int) (room int64, known bool) {
 		case d.full:
 			return 0, true
 		case !slices.Contains(b.index.brokers[id].CordonedDirectories, d.ID):
-			room, known = min(room, -d.excess(percent)), true
+			room = min(room, -d.excess(percent))
+			known = true
 		}
 	}
 	for key, partition := range b.index.moving {

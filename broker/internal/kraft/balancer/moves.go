@@ -31,7 +31,8 @@ type progress struct {
 // whose target does not report sizes.
 func (b *Balancer) trackProgress(now time.Time) {
 	previous, reported := b.progress, b.motionless
-	b.progress, b.motionless = map[partitionKey]progress{}, nil
+	b.progress = map[partitionKey]progress{}
+	b.motionless = nil
 	for _, key := range b.index.movingKeys() {
 		p := b.index.moving[key]
 		if p.Leader == kafka.NoNode || p.SpareReplicas() == 0 {

@@ -78,8 +78,10 @@ func (b *Balancer) Status(now time.Time, image *metadata.Image) operations.Balan
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
 	stats := b.Stats()
-	status.Mode, status.Waiting = b.settings.Mode, b.optionalWait
-	status.QueuedMoves, status.BytesLeft = stats.QueuedMoves, stats.BytesLeft
+	status.Mode = b.settings.Mode
+	status.Waiting = b.optionalWait
+	status.QueuedMoves = stats.QueuedMoves
+	status.BytesLeft = stats.BytesLeft
 	// An outdated plan may miss work, and a broker that awaits its share is not done until its mark is removed.
 	pending := stats.QueuedMoves > 0 || b.outdated ||
 		slices.ContainsFunc(image.BrokersAwaitingShare(), func(id kafka.NodeID) bool { return b.broker(id).eligible })
@@ -160,7 +162,9 @@ func (b *Balancer) DryRun(now time.Time, image *metadata.Image, mode string) ope
 		return result
 	}
 	p := b.makePlan(now, result.Mode)
-	result.Waiting, result.TotalMoves, result.Bytes = b.optionalWait, len(p.queue), p.queuedBytes
+	result.Waiting = b.optionalWait
+	result.TotalMoves = len(p.queue)
+	result.Bytes = p.queuedBytes
 	result.Stalls = append(result.Stalls, p.stalls...)
 	for _, s := range p.queue[:min(len(p.queue), maxListedMoves)] {
 		change := placement.Change{From: s.from, To: s.to}
@@ -181,10 +185,12 @@ func (b *Balancer) describe(
 		Replicas:  change.To,
 	}
 	if len(move.To) == 0 {
-		move.From, move.To = change.From[:1], change.To[:1]
+		move.From = change.From[:1]
+		move.To = change.To[:1]
 	}
 	if load := b.loads.of(key); load.known {
-		move.SizeBytes, move.BytesLeft = &load.size, &bytesLeft
+		move.SizeBytes = &load.size
+		move.BytesLeft = &bytesLeft
 	}
 	return move
 }

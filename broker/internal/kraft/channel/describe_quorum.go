@@ -37,7 +37,8 @@ func (l *Local) describeQuorum(ctx context.Context, req *kmsg.DescribeQuorumRequ
 			p := kmsg.NewDescribeQuorumResponseTopicPartition()
 			p.Partition = partition.Partition
 			if partitionErr != nil {
-				p.ErrorCode, p.ErrorMessage = partitionErr.Code, &partitionErr.Description
+				p.ErrorCode = partitionErr.Code
+				p.ErrorMessage = &partitionErr.Description
 			} else {
 				fillQuorumPartition(&p, status)
 			}

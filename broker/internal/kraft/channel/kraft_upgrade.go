@@ -44,7 +44,8 @@ func (l *Local) upgradeKRaftVersion(ctx context.Context, req *kmsg.UpdateFeature
 	if err != nil {
 		resp.Results = nil
 		err = kafka.Errorf(kerr.InvalidUpdateVersion, "Cannot upgrade kraft.version: %v.", err)
-		resp.ErrorCode, resp.ErrorMessage = protocol.Code(err), protocol.Message(err)
+		resp.ErrorCode = protocol.Code(err)
+		resp.ErrorMessage = protocol.Message(err)
 		return resp, nil
 	}
 	if req.ValidateOnly {

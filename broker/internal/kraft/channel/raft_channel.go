@@ -377,7 +377,8 @@ func fromWireMessage(w *protocol.RaftMessage) (*raftpb.Message, error) {
 			Data:     slices.Clone(w.Snapshot),
 			Metadata: &raftpb.SnapshotMetadata{Index: m.Index, Term: m.LogTerm, ConfState: &raftpb.ConfState{}},
 		}
-		m.Index, m.LogTerm = nil, nil
+		m.Index = nil
+		m.LogTerm = nil
 	}
 	epoch := kafka.LeaderEpoch(w.LogTerm)
 	for _, data := range w.Batches {

@@ -35,7 +35,8 @@ func (c *Core) AlterPartition(_ time.Time, req *kmsg.AlterPartitionRequest) Resu
 			topic = c.image.Topic(t.Topic)
 		}
 		rt := kmsg.NewAlterPartitionResponseTopic()
-		rt.Topic, rt.TopidID = t.Topic, t.TopicID
+		rt.Topic = t.Topic
+		rt.TopidID = t.TopicID
 		for j := range t.Partitions {
 			p := kmsg.NewAlterPartitionResponseTopicPartition()
 			p.Partition = t.Partitions[j].Partition

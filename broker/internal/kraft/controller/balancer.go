@@ -67,7 +67,8 @@ func (c *Core) moveRecord(action balancer.Action) (*metadata.PartitionChangeReco
 		return p.record(), nil
 	}
 	if len(without(action.Replicas, partition.Replicas...)) == 0 {
-		p.replicas, p.election = action.Replicas, electPreferred
+		p.replicas = action.Replicas
+		p.election = electPreferred
 		return p.record(), nil
 	}
 	// The target may still have a replica on a broker that is no longer registered, which a client could not request.

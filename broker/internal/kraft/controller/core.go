@@ -234,14 +234,16 @@ func (e *partitionEdits) edit(topic *metadata.Topic, id int32, decide func(*Core
 	}
 	record, err := decide(e.core)
 	if record != nil {
-		e.records, e.unapplied[key] = append(e.records, record), true
+		e.records = append(e.records, record)
+		e.unapplied[key] = true
 	}
 	return err
 }
 
 // apply returns a Core that includes all records.
 func (e *partitionEdits) apply() *Core {
-	e.core, e.applied = e.core.withRecords(e.records[e.applied:]...), len(e.records)
+	e.core = e.core.withRecords(e.records[e.applied:]...)
+	e.applied = len(e.records)
 	return e.core
 }
 
@@ -255,7 +257,8 @@ func (c *Core) SetNextOffset(offset kafka.Offset) { c.nextOffset = offset }
 // SetQuorum sets the kraft.version and the voters, which are stored in control records and not in the metadata. All
 // voters must support a feature level before it is finalized. Until the first call, this node is the only voter.
 func (c *Core) SetQuorum(kraftVersion int16, voters []kafka.NodeID) {
-	c.kraftVersion, c.voters = kraftVersion, voters
+	c.kraftVersion = kraftVersion
+	c.voters = voters
 }
 
 // Activate makes the Core the active controller. The Core must have replayed the whole log. The result holds the
@@ -271,7 +274,8 @@ func (c *Core) Activate(now time.Time, bootstrap []metadata.Record) Result {
 			state.lastContact = now
 		}
 	}
-	c.nextRecoveryLog, c.minISROffset = time.Time{}, c.nextOffset-1
+	c.nextRecoveryLog = time.Time{}
+	c.minISROffset = c.nextOffset - 1
 	c.internalTopicsMayGrow = c.reliesOnSeveralBrokers()
 	c.stops = newStopState(now)
 	c.resumeLeadershipReturns(now)

@@ -38,7 +38,8 @@ func (c *Core) CreatePartitions(_ time.Time, req *kmsg.CreatePartitionsRequest) 
 			created, err = c.createPartitions(&req.Topics[i])
 			records = append(records, created...)
 		}
-		t.ErrorCode, t.ErrorMessage = protocol.Code(err), protocol.Message(err)
+		t.ErrorCode = protocol.Code(err)
+		t.ErrorMessage = protocol.Message(err)
 		resp.Topics = append(resp.Topics, t)
 	}
 	result := Result{Records: records, Response: resp, Atomic: true}.checkRecordLimit()

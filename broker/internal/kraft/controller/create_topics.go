@@ -41,7 +41,8 @@ func (c *Core) CreateTopics(_ time.Time, req *kmsg.CreateTopicsRequest) Result {
 		t.Topic = name
 		created, err := c.createTopic(&req.Topics[i], count[name] > 1, &t)
 		if err != nil {
-			t.ErrorCode, t.ErrorMessage = protocol.Code(err), protocol.Message(err)
+			t.ErrorCode = protocol.Code(err)
+			t.ErrorMessage = protocol.Message(err)
 			// Return an empty config list, because null would tell the client that it is not authorized to see the
 			// topic's configs.
 			t.Configs = []kmsg.CreateTopicsResponseTopicConfig{}
@@ -150,7 +151,8 @@ func (c *Core) newTopicConfigs(t *kmsg.CreateTopicsRequestTopic) (*configChange,
 			nulls = append(nulls, entry.Name)
 		}
 		op := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-		op.Name, op.Value = entry.Name, entry.Value
+		op.Name = entry.Name
+		op.Value = entry.Value
 		ops = append(ops, op)
 	}
 	if len(nulls) > 0 {

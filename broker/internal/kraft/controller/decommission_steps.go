@@ -136,7 +136,8 @@ func (c *Core) VoterToRemove(now time.Time) (id kafka.NodeID, ok bool) {
 			continue
 		}
 		if _, stalled := c.voteStall(now, voter); !stalled && (!ok || id == c.options.NodeID) {
-			id, ok = voter, true
+			id = voter
+			ok = true
 		}
 	}
 	return id, ok

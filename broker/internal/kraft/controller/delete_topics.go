@@ -36,7 +36,8 @@ func (c *Core) DeleteTopics(_ time.Time, req *kmsg.DeleteTopicsRequest) Result {
 	var configs, removals []metadata.Record
 	for i := range requested {
 		t := kmsg.NewDeleteTopicsResponseTopic()
-		t.Topic, t.TopicID = requested[i].Topic, requested[i].TopicID
+		t.Topic = requested[i].Topic
+		t.TopicID = requested[i].TopicID
 		topic, err, skip := d.resolve(&requested[i])
 		if skip {
 			continue
@@ -53,9 +54,11 @@ func (c *Core) DeleteTopics(_ time.Time, req *kmsg.DeleteTopicsRequest) Result {
 		if topic != nil && err == nil {
 			err = c.checkMutationQuota(topic.Name, topic.NumPartitions())
 		}
-		t.ErrorCode, t.ErrorMessage = protocol.Code(err), protocol.Message(err)
+		t.ErrorCode = protocol.Code(err)
+		t.ErrorMessage = protocol.Message(err)
 		if topic != nil {
-			t.Topic, t.TopicID = &topic.Name, topic.ID
+			t.Topic = &topic.Name
+			t.TopicID = topic.ID
 		}
 		if topic != nil && err == nil {
 			configs = append(configs, configDeletionRecords(topic.Name, d.image.TopicConfig(topic.Name))...)

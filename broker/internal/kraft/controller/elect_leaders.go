@@ -86,7 +86,8 @@ func (c *Core) electLeader(name string, id int32, electionType int8) (metadata.R
 	if electionType == electionUnclean {
 		needed = partition.Leader == kafka.NoNode
 		failed = kerr.EligibleLeadersNotAvailable
-		p.election, p.acceptsEmptyLog = electUnclean, true
+		p.election = electUnclean
+		p.acceptsEmptyLog = true
 	}
 	if !needed {
 		return nil, kafka.Errorf(kerr.ElectionNotNeeded, "Leader election not needed for topic partition.")

@@ -166,7 +166,8 @@ func (c *Core) BrokerHeartbeat(now time.Time, h *Heartbeat) Result {
 	case next == stateShutdownNow:
 		// Differs from Kafka: a broker's session ends as soon as its controlled shutdown is complete, so that the
 		// restarted broker can register without waiting for the session to expire.
-		state.lastContact, state.shutdownOffset = time.Time{}, -1
+		state.lastContact = time.Time{}
+		state.shutdownOffset = -1
 		delete(c.leadershipReturns, b.ID) // A clean shutdown does not count as a failure.
 	case fenced:
 		state.shutdownOffset = -1
@@ -272,7 +273,8 @@ func (c *Core) EndSession(id kafka.NodeID, epoch kafka.BrokerEpoch) Result {
 // endSession ends a broker's session, and reports whether the caller has to fence the broker.
 func (c *Core) endSession(b *metadata.Broker, reason string) (mustFence bool) {
 	state := c.brokerState(b)
-	state.lastContact, state.shutdownOffset = time.Time{}, -1
+	state.lastContact = time.Time{}
+	state.shutdownOffset = -1
 	if b.Fenced {
 		return false
 	}
@@ -291,7 +293,8 @@ func (c *Core) nextExpiry() (at time.Time, ok bool) {
 			continue
 		}
 		if end := state.expiryTime(c.sessionTimeout()); !ok || end.Before(at) {
-			at, ok = end, true
+			at = end
+			ok = true
 		}
 	}
 	return at, ok

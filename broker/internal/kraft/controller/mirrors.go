@@ -37,7 +37,8 @@ func (c *Core) changeMirror(now time.Time, change metadata.MirrorChange) Result 
 		if err != nil {
 			result.Errors[name] = metadata.MirrorError{Code: protocol.Code(err), Message: protocol.Message(err)}
 		} else {
-			records, next = append(records, more...), next.withRecords(more...)
+			records = append(records, more...)
+			next = next.withRecords(more...)
 		}
 	}
 	more, err := c.changeMirrorDefinition(now, &change)
@@ -90,7 +91,8 @@ func (c *Core) replaceMirror(
 	now time.Time, old *metadata.Mirror, change *metadata.MirrorChange,
 ) (records []metadata.Record, _ error) {
 	next := *change.Put
-	next.IsStopped, next.SourceChangedMs = old.IsStopped && !change.Restart, old.SourceChangedMs
+	next.IsStopped = old.IsStopped && !change.Restart
+	next.SourceChangedMs = old.SourceChangedMs
 	if next.SourceClusterID != old.SourceClusterID {
 		next.SourceChangedMs = max(now.UnixMilli(), old.SourceChangedMs)
 		for topic, t := range c.image.TopicsOfMirror(change.Mirror) {
@@ -247,7 +249,8 @@ func (c *Core) changeMirroredTopic(
 		return append(records, c.updateMirrorDetails(now, old, change)...), err
 	case next.State == mirrortag.Frozen && !old.State.IsReadOnly(),
 		old.IsUntouched && next.State != mirrortag.Truncating:
-		next.IsUntouched, next.OwnEpoch = true, old.OwnEpoch
+		next.IsUntouched = true
+		next.OwnEpoch = old.OwnEpoch
 	case next.State == mirrortag.Stopped:
 		next.OwnEpoch = c.firstOwnEpoch(topic)
 	case next.State == mirrortag.Mirroring && old.State == "":
@@ -353,7 +356,8 @@ func (c *Core) createMirroredTopic(
 	creator.options.NewUUID = func() kafka.UUID { return id }
 	records, err := creator.createTopic(&req, false, new(kmsg.CreateTopicsResponseTopic))
 	raiseAboveSource(records, change.SourceEpochs)
-	state.TopicID, state.EmptyAtMs = id.String(), state.SinceMs
+	state.TopicID = id.String()
+	state.EmptyAtMs = state.SinceMs
 	var details *metadata.MirrorDetails
 	if c.image.StateAtDeletion(state.Mirror, change.Name) == mirrortag.Frozen {
 		state.RewindsGroups = last.RewindsGroups
@@ -378,7 +382,8 @@ func (c *Core) followSource(
 		isNearSource := int(id) < len(epochs) && p.LeaderEpoch < epochs[id]+metadata.MirrorEpochMargin
 		if epoch := raise(p.LeaderEpoch); epoch != p.LeaderEpoch || isNearSource {
 			r := p.Record(topic.ID, id, c.metadataVersion())
-			r.LeaderEpoch, r.PartitionEpoch = epoch, p.PartitionEpoch+1
+			r.LeaderEpoch = epoch
+			r.PartitionEpoch = p.PartitionEpoch + 1
 			records = append(records, r)
 		}
 	}

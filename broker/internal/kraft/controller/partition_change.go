@@ -182,7 +182,8 @@ func (p *partitionChange) outsideISR(list []kafka.NodeID) []kafka.NodeID {
 // acknowledged records that no partition leader has flushed to disk yet.
 func (p *partitionChange) clearELR() {
 	p.formerISR = union(p.formerISR, p.lastKnownELR, p.elr)
-	p.elr, p.lastKnownELR = nil, nil
+	p.elr = nil
+	p.lastKnownELR = nil
 }
 
 func (p *partitionChange) elect(r *metadata.PartitionChangeRecord) {

@@ -50,7 +50,8 @@ func (r *brokerRing) next(round int) (kafka.NodeID, bool) {
 		return kafka.NoNode, false
 	}
 	if r.round != round {
-		r.round, r.index = round, 0
+		r.round = round
+		r.index = 0
 		r.offset = (r.offset + 1) % len(r.brokers)
 	}
 	if r.index >= len(r.brokers) {

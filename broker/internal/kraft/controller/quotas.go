@@ -64,10 +64,12 @@ func (c *Core) AlterClientQuotas(_ time.Time, req *kmsg.AlterClientQuotasRequest
 		}
 		records = append(records, altered...)
 		re := kmsg.NewAlterClientQuotasResponseEntry()
-		re.ErrorCode, re.ErrorMessage = protocol.Code(err), protocol.Message(err)
+		re.ErrorCode = protocol.Code(err)
+		re.ErrorMessage = protocol.Message(err)
 		for _, e := range entry.Entity {
 			part := kmsg.NewAlterClientQuotasResponseEntryEntity()
-			part.Type, part.Name = e.Type, e.Name
+			part.Type = e.Type
+			part.Name = e.Name
 			re.Entity = append(re.Entity, part)
 		}
 		resp.Entries = append(resp.Entries, re)
@@ -106,7 +108,8 @@ func lastOfEachType(
 		if i, again := places[part.Type]; again {
 			entity[i] = part
 		} else {
-			places[part.Type], entity = len(entity), append(entity, part)
+			places[part.Type] = len(entity)
+			entity = append(entity, part)
 		}
 	}
 	return entity

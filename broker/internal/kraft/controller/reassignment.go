@@ -124,7 +124,8 @@ func (c *Core) cancelReassignment(topic *metadata.Topic, p *partitionChange) err
 	}
 	p.replicas = without(p.partition.Replicas, p.partition.AddingReplicas...)
 	p.isr = without(p.partition.ISR, p.partition.AddingReplicas...)
-	p.removing, p.adding = nil, nil
+	p.removing = nil
+	p.adding = nil
 	unclean := c.uncleanElectionEnabled(topic.Name)
 	if len(p.isr) == 0 {
 		switch {

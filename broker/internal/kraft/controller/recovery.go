@@ -208,7 +208,8 @@ func (p *partitionChange) giveUpLostLog() {
 	}
 	mayStartEmpty := p.acceptsEmptyLog || isAllLost && len(p.replicas) > 1
 	if r.isDisplaced(chosen) || mayStartEmpty {
-		p.directories[chosen], p.lastResort = kafka.UnassignedDirectory, chosen
+		p.directories[chosen] = kafka.UnassignedDirectory
+		p.lastResort = chosen
 		p.isr, p.elr, p.uncleanShutdown = nil, nil, p.replicas // The election must count as unclean.
 	}
 }
@@ -346,7 +347,8 @@ func (c *Core) applyLogReports(now time.Time, id kafka.NodeID, batch logreport.B
 		old := previous[report.Key]
 		if old != nil && old.settled && old.PartitionEpoch == report.PartitionEpoch && old.State == report.State {
 			old.Report = report
-			state.reports[report.Key], added[report.Key] = old, old
+			state.reports[report.Key] = old
+			added[report.Key] = old
 			continue
 		}
 		topic, partition := c.reportedPartition(&report)
@@ -354,7 +356,8 @@ func (c *Core) applyLogReports(now time.Time, id kafka.NodeID, batch logreport.B
 			continue // The report is out of date.
 		}
 		stored := &storedReport{Report: report}
-		state.reports[report.Key], added[report.Key] = stored, stored
+		state.reports[report.Key] = stored
+		added[report.Key] = stored
 		p := c.newPartitionChange(topic, report.Partition, partition)
 		if report.State == logreport.Synced && partition.Leader == id {
 			p.formerISR = nil
@@ -399,7 +402,9 @@ func (c *Core) dropOutdatedReports(change metadata.TopicChange) {
 // has flushed its log, which this broker never does.
 func (c *Core) applyMissingLogReports(id kafka.NodeID) []metadata.Record {
 	state := c.brokers[id]
-	state.reports, state.lastReport, state.noLogReports = nil, 0, true
+	state.reports = nil
+	state.lastReport = 0
+	state.noLogReports = true
 	if !c.isActive(id) {
 		return nil
 	}

@@ -110,7 +110,8 @@ func (c *Core) placeRestored(placer *placer, old *metadata.PartitionRecord) (*me
 		a.isr = a.replicas[:1]
 	}
 	r := c.newPartitionRecord(old.TopicID, old.PartitionID, a)
-	r.LeaderEpoch, r.LeaderRecoveryState = old.LeaderEpoch, old.LeaderRecoveryState
+	r.LeaderEpoch = old.LeaderEpoch
+	r.LeaderRecoveryState = old.LeaderRecoveryState
 	return r, nil
 }
 

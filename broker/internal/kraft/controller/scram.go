@@ -33,7 +33,8 @@ func (c *Core) AlterUserScramCredentials(now time.Time, req *kmsg.AlterUserSCRAM
 		case c.metadataVersion() < metadata.MetadataVersion35IV2:
 			errs[user] = kafka.Errorf(kerr.UnsupportedVersion, "The current metadata.version does not support SCRAM")
 		default:
-			records[user], errs[user] = record, err
+			records[user] = record
+			errs[user] = err
 		}
 	}
 	for _, d := range req.Deletions {

@@ -20,7 +20,8 @@ import (
 func RegisterController(ctx context.Context, o Options, incarnation kafka.UUID) error {
 	req := kmsg.NewPtrControllerRegistrationRequest()
 	req.Version = req.MaxVersion()
-	req.ControllerID, req.IncarnationID = int32(o.NodeID), incarnation
+	req.ControllerID = int32(o.NodeID)
+	req.IncarnationID = incarnation
 	for _, listener := range o.Listeners {
 		to := kmsg.NewControllerRegistrationRequestListener()
 		to.Name = listener.Name

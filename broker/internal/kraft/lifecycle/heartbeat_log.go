@@ -34,5 +34,6 @@ func (h *heartbeatLog) succeeded() {
 	if !h.warnedAt.IsZero() {
 		h.o.Logger.Info("The heartbeats to the controller succeed again", "brokerId", int32(h.o.NodeID))
 	}
-	h.failingSince, h.warnedAt = time.Time{}, time.Time{}
+	h.failingSince = time.Time{}
+	h.warnedAt = time.Time{}
 }

@@ -553,7 +553,8 @@ func (l *Lifecycle) heartbeat(ctx context.Context) (*kmsg.BrokerHeartbeatRespons
 		l.leaving.Store(leaving)
 		l.afterLogReportsLocked(batch, totalReports, resp)
 	case errors.Is(err, kerr.StaleBrokerEpoch) && l.lostErr == nil && req.BrokerEpoch == l.epoch.Load():
-		l.fenced, l.lostErr = true, err
+		l.fenced = true
+		l.lostErr = err
 	}
 	if leaving {
 		l.leaving.Store(true)

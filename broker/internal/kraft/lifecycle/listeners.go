@@ -14,7 +14,8 @@ func (l *Lifecycle) SetDynamicListeners(listeners []Listener) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !slices.Equal(listeners, l.dynamicListeners) {
-		l.dynamicListeners, l.listenersChanged = listeners, true
+		l.dynamicListeners = listeners
+		l.listenersChanged = true
 		l.TriggerHeartbeat()
 	}
 }

@@ -25,9 +25,11 @@ func (l *Lifecycle) endPreviousSession(ctx context.Context) {
 	defer cancel()
 	req := kmsg.NewPtrBrokerHeartbeatRequest()
 	req.Version = req.MaxVersion()
-	req.BrokerID, req.BrokerEpoch = int32(b.ID), int64(b.Epoch)
+	req.BrokerID = int32(b.ID)
+	req.BrokerEpoch = int64(b.Epoch)
 	req.CurrentMetadataOffset = int64(l.o.Metadata.PublishedOffset())
-	req.WantFence, req.WantShutdown = true, true
+	req.WantFence = true
+	req.WantShutdown = true
 	// Ignore the heartbeat response. The next registration attempt shows whether the previous incarnation's session has
 	// ended.
 	_, _ = l.o.Controller.BrokerHeartbeat(ctx, req)

@@ -86,7 +86,8 @@ func Extract(req *kmsg.BrokerHeartbeatRequest) (report *Report, supported bool, 
 func field(tags *kmsg.Tags) (value []byte, found bool) {
 	tags.Each(func(key uint32, v []byte) {
 		if key == extension.LoadReportTag {
-			value, found = v, true
+			value = v
+			found = true
 		}
 	})
 	return value, found

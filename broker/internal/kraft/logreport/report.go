@@ -132,7 +132,8 @@ func Extract(req *kmsg.BrokerHeartbeatRequest) (batch Batch, supported bool, err
 		if key == extension.LogReportTag {
 			c := flex.Decoder(value)
 			batch.code(&c)
-			supported, err = true, c.Err()
+			supported = true
+			err = c.Err()
 		}
 	})
 	if err != nil {

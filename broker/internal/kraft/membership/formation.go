@@ -104,7 +104,8 @@ func listeningTime(static *config.Static) time.Duration {
 	var port int
 	wait := reconnectTime
 	if len(b.Voters) > 0 {
-		host, port = b.Voters[0].Host, b.Voters[0].Port
+		host = b.Voters[0].Host
+		port = b.Voters[0].Port
 	} else {
 		_, port, _ = config.ParseHostPort(b.BootstrapServers[0])
 		host = b.AdvertisedControllerListeners[0].Host
@@ -227,7 +228,8 @@ func (f *Formation) observe(ctx context.Context) *view {
 			state, err := probe.Controller(ctx, f.Peers, address)
 			if err != nil && slices.Contains(v.self.Candidate.OwnServers, address) {
 				// A node need not be able to reach its own advertised address, for example behind NAT.
-				state, err = v.self, nil
+				state = v.self
+				err = nil
 			}
 			v.responses[i] = response{address: address, State: state, err: err}
 		})

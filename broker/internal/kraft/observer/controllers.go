@@ -116,12 +116,14 @@ func (c *controllerAddresses) queryTargets() []kafka.NodeID {
 	known := map[string]bool{}
 	for _, v := range c.voters {
 		if at, ok := c.addressLocked(v.ID); ok {
-			ids, known[at] = append(ids, v.ID), true
+			ids = append(ids, v.ID)
+			known[at] = true
 		}
 	}
 	for i, at := range c.bootstrap {
 		if !known[at] {
-			ids, known[at] = append(ids, firstBootstrap-kafka.NodeID(i)), true
+			ids = append(ids, firstBootstrap-kafka.NodeID(i))
+			known[at] = true
 		}
 	}
 	return ids

@@ -152,7 +152,8 @@ func (d *leaderDiscovery) onResponse(now time.Time, id kafka.NodeID, hint leader
 	c.reportedEpoch = hint.epoch
 	switch {
 	case hint.epoch > d.epoch, hint.epoch == d.epoch && d.leader == kafka.NoNode && hint.leader != kafka.NoNode:
-		d.leader, d.epoch = hint.leader, hint.epoch
+		d.leader = hint.leader
+		d.epoch = hint.epoch
 		d.invalidateLeader(now)
 		d.leaderTrusted = hint.leader != kafka.NoNode
 		return true

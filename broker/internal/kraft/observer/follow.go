@@ -81,14 +81,16 @@ func (x *Observer) fetch(ctx context.Context, to kafka.NodeID) {
 	p.ReplicaDirectoryID = x.o.DirectoryID
 	p.HighWatermark = int64(x.applied.Offset)
 	topic := kmsg.NewFetchRequestTopic()
-	topic.Topic, topic.TopicID = kafka.ClusterMetadataTopic, kafka.MetadataTopicID
+	topic.Topic = kafka.ClusterMetadataTopic
+	topic.TopicID = kafka.MetadataTopicID
 	topic.Partitions = append(topic.Partitions, p)
 	req := kmsg.NewPtrFetchRequest()
 	req.Version = req.MaxVersion()
 	req.ClusterID = &x.o.ClusterID
 	req.MaxBytes = int32(x.o.FetchBytes)
 	req.SessionEpoch = -1
-	req.ReplicaID, req.ReplicaState.ID = int32(x.o.NodeID), int32(x.o.NodeID)
+	req.ReplicaID = int32(x.o.NodeID)
+	req.ReplicaState.ID = int32(x.o.NodeID)
 	req.Topics = append(req.Topics, topic)
 	quorum.SetMinPriority(req, x.log.MinPriority())
 	if x.discovery.mayLongPoll(to) {

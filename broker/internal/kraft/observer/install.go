@@ -56,7 +56,8 @@ func (x *Observer) fetchSnapshot(
 		if _, err := w.Write(p.Bytes); err != nil {
 			return err
 		}
-		position, size = position+int64(len(p.Bytes)), p.Size
+		position += int64(len(p.Bytes))
+		size = p.Size
 	}
 	return nil
 }
@@ -68,7 +69,8 @@ func (x *Observer) fetchChunk(
 	p.CurrentLeaderEpoch = int32(x.discovery.epoch)
 	p.Position = position
 	p.ReplicaDirectoryID = x.o.DirectoryID
-	p.SnapshotID.EndOffset, p.SnapshotID.Epoch = int64(id.Offset), int32(id.Epoch)
+	p.SnapshotID.EndOffset = int64(id.Offset)
+	p.SnapshotID.Epoch = int32(id.Epoch)
 	topic := kmsg.NewFetchSnapshotRequestTopic()
 	topic.Topic = kafka.ClusterMetadataTopic
 	topic.Partitions = append(topic.Partitions, p)

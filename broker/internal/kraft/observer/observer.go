@@ -112,7 +112,8 @@ func (x *Observer) open() (err error) {
 	if err != nil {
 		return err
 	}
-	x.Snapshots, x.applied = snapshots, newest.Header
+	x.Snapshots = snapshots
+	x.applied = newest.Header
 	// Run log recovery from offset 0 instead of from the snapshot's offset, because the records before that offset may
 	// not have been synced to disk.
 	if x.log, err = metadatalog.Open(options, 0, snapshots.Oldest().Offset); err != nil {

@@ -80,7 +80,8 @@ func (q *Quorum) activate() error {
 		return err
 	}
 	now := q.o.Now()
-	q.active, q.idleSince = true, now
+	q.active = true
+	q.idleSince = now
 	q.scheduleTick(now, now.Add(maxCoreTick))
 	image, bootstrap := q.Metadata.Image(), q.bootstrap
 	result, err := q.runOnCore(func(c *controller.Core, now time.Time) controller.Result {

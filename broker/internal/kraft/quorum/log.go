@@ -101,7 +101,8 @@ func (l *metadataLog) reset(at logPosition, voters voterSet) {
 	l.floor = at
 	l.end = at
 	l.voters = voterHistory{voters}
-	l.epochs, l.recent = nil, recentBatches{}
+	l.epochs = nil
+	l.recent = recentBatches{}
 }
 
 // advance updates the log end, the epoch list and the voter set after batch b has been added to the log.
@@ -180,7 +181,8 @@ func (l *metadataLog) read(from, to kafka.Offset, maxBytes uint64) (found []reco
 			if from >= to || len(found) > 0 && size > maxBytes {
 				return found, nil
 			}
-			found, from = append(found, b), b.NextOffset()
+			found = append(found, b)
+			from = b.NextOffset()
 		}
 	}
 	return found, nil

@@ -178,7 +178,8 @@ func (q *Quorum) receive(m *raftpb.Message, clock *raftClock) error {
 
 // onClock handles the expiry of the clock's timer.
 func (q *Quorum) onClock(clock *raftClock) error {
-	clock.timer.at, q.heardLeader = time.Time{}, false
+	clock.timer.at = time.Time{}
+	q.heardLeader = false
 	return q.deliverTicks(clock)
 }
 

@@ -47,7 +47,8 @@ func (op *operation) resolve() *operation {
 
 func (op *operation) finish(response any, err error) {
 	op = op.resolve()
-	op.response, op.err = response, err
+	op.response = response
+	op.err = err
 	close(op.done)
 }
 

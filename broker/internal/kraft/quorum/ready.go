@@ -113,7 +113,8 @@ func (q *Quorum) saveState(rd raft.Ready) error {
 			q.grantedVotes = nil
 		}
 		if vote != raft.None {
-			next.voted, next.votedDirectory = nodeOf(vote), kafka.UUID{}
+			next.voted = nodeOf(vote)
+			next.votedDirectory = kafka.UUID{}
 			if v, ok := q.conf.byRaftID(vote); ok {
 				next.votedDirectory = v.DirectoryID
 			}
@@ -162,7 +163,8 @@ func (q *Quorum) saveEntries(ctx context.Context, entries []*raftpb.Entry) error
 			return fmt.Errorf("raft entry %d: %w", e.GetIndex(), err)
 		}
 		batches = append(batches, b)
-		offset, size = b.NextOffset(), size+int64(len(b))
+		offset = b.NextOffset()
+		size += int64(len(b))
 	}
 	if !q.active {
 		// Check for disk space before appending. The active controller skips the check here, because it has already
@@ -177,7 +179,8 @@ func (q *Quorum) saveEntries(ctx context.Context, entries []*raftpb.Entry) error
 	}
 	q.log.records.MinPriority() // Preallocate disk space again in case the append rolled a new segment.
 	q.recordAppend(int64(offset-end.offset), began)
-	q.proposedEnd, q.unwrittenBytes = max(q.proposedEnd, offset), 0
+	q.proposedEnd = max(q.proposedEnd, offset)
+	q.unwrittenBytes = 0
 	q.reconfigure()
 	return nil
 }
@@ -275,13 +278,16 @@ func (q *Quorum) onLeaderChange(s raft.SoftState) {
 	case elected && !q.elected:
 		q.elected = true
 		q.fullDisks.reset()
-		q.caughtUp, q.directories = map[uint64]catchUp{}, map[uint64]kafka.UUID{}
-		q.snapshotsSent, q.lastHeard = map[uint64]time.Time{}, map[uint64]time.Time{}
+		q.caughtUp = map[uint64]catchUp{}
+		q.directories = map[uint64]kafka.UUID{}
+		q.snapshotsSent = map[uint64]time.Time{}
+		q.lastHeard = map[uint64]time.Time{}
 		q.leadership.epoch = kafka.LeaderEpoch(q.node.BasicStatus().HardState.GetTerm())
 		q.logger.Info("Elected leader of the metadata quorum", "leaderEpoch", int32(q.leadership.epoch))
 	case !elected:
 		q.deactivate(q.leadership.leader)
-		q.elected, q.activateAt = false, 0
+		q.elected = false
+		q.activateAt = 0
 		q.endJoin()
 		q.expireLearners()
 		q.endTransfer()

@@ -85,7 +85,8 @@ func (q *Quorum) status() Status {
 			voter.LogEndOffset = end.offset
 			if q.elected {
 				now := q.o.Now()
-				voter.LastFetch, voter.LastCaughtUp = now, now
+				voter.LastFetch = now
+				voter.LastCaughtUp = now
 			}
 		case known:
 			voter.LogEndOffset = kafka.Offset(index)

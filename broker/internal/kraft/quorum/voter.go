@@ -135,7 +135,8 @@ func (h *voterHistory) apply(b record.Batch) error {
 			if err != nil {
 				return err
 			}
-			set.kraftVersion, changed = v.Level, true
+			set.kraftVersion = v.Level
+			changed = true
 		case record.ControlVoters:
 			v, err := record.ParseVoters(r.Value)
 			if err != nil {

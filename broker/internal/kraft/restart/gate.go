@@ -74,7 +74,8 @@ func (g *Gate) Wait(ctx context.Context) {
 			lastResponse = time.Now()
 			obstacles = strings.Join(d.Obstacles, "; ")
 			if since := time.Since(loggedAt); since >= repeatInterval || since >= logInterval && obstacles != logged {
-				loggedAt, logged = lastResponse, obstacles
+				loggedAt = lastResponse
+				logged = obstacles
 				g.Logger.Info("Waiting until it is safe to stop", "reason", obstacles,
 					"remaining", (g.Timeout - time.Since(began)).Round(time.Second).String())
 			}

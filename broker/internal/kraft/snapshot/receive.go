@@ -67,7 +67,8 @@ func (s *Store) download(id ID, from kafka.NodeID, fetch Fetch) error {
 		d = nil
 	}
 	if d == nil {
-		d, flag = &download{id: id, from: from}, os.O_CREATE|os.O_TRUNC
+		d = &download{id: id, from: from}
+		flag = os.O_CREATE | os.O_TRUNC
 	}
 	err := fill(s.o.FS, s.receivedPath(id), flag, func(f vfs.File) error {
 		d.file = f

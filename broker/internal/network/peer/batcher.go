@@ -96,7 +96,8 @@ func (c *Batcher[K, Item, Result]) takeBatch(to kafka.NodeID) (callbacks map[K]f
 			len(items) > 0 && c.CanBatch != nil && !c.CanBatch(items[0], p.item) {
 			return false
 		}
-		callbacks[p.key], items = p.done, append(items, p.item)
+		callbacks[p.key] = p.done
+		items = append(items, p.item)
 		return true
 	})
 	return callbacks, items

@@ -81,13 +81,15 @@ func (l *link) login(deadline time.Time) error {
 func (l *link) fetchVersions() (*kmsg.ApiVersionsResponse, error) {
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.Version = req.MaxVersion()
-	req.ClientSoftwareName, req.ClientSoftwareVersion = "moldau", version.Number
+	req.ClientSoftwareName = "moldau"
+	req.ClientSoftwareVersion = version.Number
 	if l.client.o.IsBackground {
 		req.ClientSoftwareName += extension.BackgroundSuffix
 	}
 	req.UnknownTags.Set(extension.EndLongPollTag, nil)
 	if id := l.client.o.ClusterID; id != "" && l.node >= 0 {
-		req.ClusterID, req.NodeID = &id, int32(l.node)
+		req.ClusterID = &id
+		req.NodeID = int32(l.node)
 	}
 	for {
 		resp := kmsg.NewPtrApiVersionsResponse()

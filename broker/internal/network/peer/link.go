@@ -138,7 +138,8 @@ func (l *link) connect() error {
 	o := &l.client.o
 	address, ok := o.Address(l.node)
 	if address != l.address {
-		l.address, l.attempts = address, 0
+		l.address = address
+		l.attempts = 0
 	}
 	ctx, cancel := context.WithDeadline(l.ctx, l.firstDeadline())
 	defer cancel()

@@ -21,7 +21,9 @@ func (c *Client) Produce(
 	ctx context.Context, topic *metadata.Topic, partition int32, batch record.Batch,
 ) (kafka.Offset, error) {
 	req := kmsg.NewPtrProduceRequest()
-	req.Version, req.Acks, req.TimeoutMillis = req.MaxVersion(), -1, produceTimeoutMs
+	req.Version = req.MaxVersion()
+	req.Acks = -1
+	req.TimeoutMillis = produceTimeoutMs
 	req.Topics = []kmsg.ProduceRequestTopic{{
 		Topic:      topic.Name,
 		TopicID:    topic.ID,

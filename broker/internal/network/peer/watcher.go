@@ -222,17 +222,20 @@ func (w *Watcher) watch(ctx context.Context, p Process, address string) {
 		var held time.Duration
 		if err == nil {
 			// Use this IP address for reconnects, because the host name may later resolve to a different machine.
-			reached, at = true, conn.RemoteAddr().String()
+			reached = true
+			at = conn.RemoteAddr().String()
 			held = w.holdUntilClosed(ctx, p, conn)
 		}
 		switch {
 		case ctx.Err() != nil:
 			return
 		case held >= steadyConnection:
-			refusals, wait = 0, firstPause
+			refusals = 0
+			wait = firstPause
 			continue
 		case held >= refusalPause:
-			refusals, wait = 0, min(2*wait, watchBackoffMax)
+			refusals = 0
+			wait = min(2*wait, watchBackoffMax)
 		case err == nil, reached && errors.Is(err, syscall.ECONNREFUSED):
 			refusals++
 			if refusals == 1 {

@@ -139,7 +139,8 @@ func (a authenticator) grant(proof authn.Proof, err error, via string, from neti
 func (a authenticator) UserOpts(principal string, from netip.Addr) []kgo.Opt {
 	l, dialer := a.users, a.gateway.security.Keyring.AnonymousDialer
 	if !l.SecurityProtocol.SASL() || a.IsRequired() {
-		l, dialer = a.brokers, a.gateway.security.Keyring.Dialer
+		l = a.brokers
+		dialer = a.gateway.security.Keyring.Dialer
 	}
 	user := httpUser{Principal: principal, Addr: from, IsTicket: true}
 	return append(a.backend.connectOptions(a.gateway.config, l, dialer), kgo.SASL(ticketClient{a.gateway, user}))

@@ -105,7 +105,8 @@ func New(o Options) *Gateway {
 // Listen opens the main port and the services' own ports. The services respond with 503 until StartServices. The caller
 // must call Close even if Listen fails.
 func (g *Gateway) Listen(ctx context.Context, security Security) error {
-	g.security, g.server.ClientCAs = security, g.clientCAs
+	g.security = security
+	g.server.ClientCAs = g.clientCAs
 	g.options.Metrics.Attach(func(s *metrics.Sources) { s.HTTP = &g.rejections })
 	if err := g.server.EnableTLS(g.config); err != nil {
 		return err

@@ -12,7 +12,8 @@ import (
 func Describe(fsys vfs.FS, dir string) nodetag.Dir {
 	d := nodetag.Dir{Path: dir}
 	if total, usable, err := fsys.DiskUsage(dir); err == nil {
-		d.TotalBytes, d.UsableBytes = total, usable
+		d.TotalBytes = total
+		d.UsableBytes = usable
 	}
 	if absolute, err := filepath.Abs(dir); err == nil {
 		d.Path = absolute

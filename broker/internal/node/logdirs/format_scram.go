@@ -66,7 +66,8 @@ func parseSCRAM(text string) (metadata.Record, error) {
 			return nil, errors.New("want only name, password, salt, saltedpassword and iterations, with quotes " +
 				"around values that contain a comma")
 		}
-		fields[found[1]], list = found[2]+found[3], list[len(found[0]):]
+		fields[found[1]] = found[2] + found[3]
+		list = list[len(found[0]):]
 	}
 	iterations, err := strconv.Atoi(cmp.Or(fields["iterations"], strconv.Itoa(scram.MinIterations)))
 	if err != nil || iterations < scram.MinIterations || iterations > scram.MaxIterations {

@@ -13,7 +13,8 @@ type Bucket struct {
 // were taken than the bucket held. The parameter bound is the refill rate in tokens per second. The bucket's capacity
 // is that rate times the total duration of the quota windows.
 func (b *Bucket) Take(now time.Time, n, bound float64, w Windows) (left float64) {
-	b.taken, b.at = max(b.taken-bound*max(now.Sub(b.at).Seconds(), 0), 0)+n, now
+	b.taken = max(b.taken-bound*max(now.Sub(b.at).Seconds(), 0), 0) + n
+	b.at = now
 	return bound*w.Total().Seconds() - b.taken
 }
 

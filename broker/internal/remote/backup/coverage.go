@@ -43,7 +43,8 @@ func coverageOf(image *metadata.Image, settings *config.Broker) coverage {
 				Topic: t.Name, Reason: "remote.log.copy.disable=true",
 			})
 		default:
-			c.tiered, c.names = append(c.tiered, t), append(c.names, t.Name)
+			c.tiered = append(c.tiered, t)
+			c.names = append(c.names, t.Name)
 		}
 	}
 	return c

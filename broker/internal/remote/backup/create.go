@@ -188,12 +188,14 @@ func (a *attempt) verify(ctx context.Context, covered coverage, m *restorepoint.
 	}
 	// The segments of a deleted topic may have been removed before its leaders listed them.
 	covered.exclude("deleted during the backup", func(t *metadata.Topic) bool { return image.TopicByID(t.ID) == nil })
-	m.Covered, m.Uncovered = covered.names, covered.uncovered
+	m.Covered = covered.names
+	m.Uncovered = covered.uncovered
 	c, err := readContent(ctx, a.service.opts.Catalog, m)
 	if err != nil {
 		return err
 	}
-	m.Partitions, m.Groups = len(c.partitions), len(c.groups)
+	m.Partitions = len(c.partitions)
+	m.Groups = len(c.groups)
 	for _, p := range c.partitions {
 		for _, segment := range p.Segments {
 			m.Bytes += int64(segment.Size)

@@ -95,7 +95,8 @@ func (c *cursor) read(tierEnd, end kafka.Offset, base journal.Base) (*journal.En
 		c.gapEnd = tierEnd // The topic was not diskless for a moment.
 	}
 	if !isSameTerm && tierEnd > c.next {
-		c.inheritedEnd, c.inheritedAt = tierEnd, time.Now()
+		c.inheritedEnd = tierEnd
+		c.inheritedAt = time.Now()
 	}
 	e.From = max(c.next, tierEnd, e.LogStart)
 	e.To = e.From
@@ -105,7 +106,10 @@ func (c *cursor) read(tierEnd, end kafka.Offset, base journal.Base) (*journal.En
 	} else if err != nil {
 		return nil, err
 	}
-	c.leaderEpoch, c.logStart, c.next, c.isUnreadable = e.LeaderEpoch(), e.LogStart, e.To, false
+	c.leaderEpoch = e.LeaderEpoch()
+	c.logStart = e.LogStart
+	c.next = e.To
+	c.isUnreadable = false
 	c.retention = *e.Retention
 	return e, nil
 }
@@ -140,7 +144,9 @@ func (c *cursor) fill(log *storage.Log, e *journal.Entry) error {
 		if next, ok := log.NextReferenced(e.To); ok {
 			c.gapEnd = min(c.gapEnd, next)
 		}
-		e.From, e.To, e.Batches = c.gapEnd, c.gapEnd, nil
+		e.From = c.gapEnd
+		e.To = c.gapEnd
+		e.Batches = nil
 	}
 	return nil
 }

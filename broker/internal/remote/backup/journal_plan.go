@@ -284,7 +284,8 @@ func (p *planner) add(ctx context.Context, stored objstore.Object, o *journal.Ob
 			if isNewer || e.To > base.End {
 				p.retentions[e.TopicID] = e.Retention
 			}
-			isNeeded, hasSchemas = isNeeded || e.To > base.End, hasSchemas || id == schemasID
+			isNeeded = isNeeded || e.To > base.End
+			hasSchemas = hasSchemas || id == schemasID
 		case ok || e.HighWatermark == 0:
 		case p.point.image.TopicByID(e.TopicID) != nil:
 			p.missingf("%v: the point does not cover this partition", e.Partition)
@@ -348,7 +349,8 @@ func (p *planner) planTopic(t *metadata.Topic) {
 		if gap := describeGap(tail); gap != "" {
 			p.missingf("%v: %s", kafka.TopicPartition{Topic: t.Name, Partition: index}, gap)
 		}
-		p.tails[id], recovered = tail, recovered+tail.End-tail.Start
+		p.tails[id] = tail
+		recovered = recovered + tail.End - tail.Start
 		hasTransactions = hasTransactions || tail.HasTransactions
 	}
 	if recovered > 0 {
@@ -405,7 +407,8 @@ func (p *planner) planSchemas() {
 			return
 		}
 	}
-	p.tails[schemasID], p.replacesSchemas = tail, replaces
+	p.tails[schemasID] = tail
+	p.replacesSchemas = replaces
 }
 
 // journalReport returns the value of restorepoint.Report.Journal.

@@ -125,7 +125,8 @@ func (l *lostSummary) tailOf(id partitionID, log *storage.Log) (tail journal.Tai
 		completeAt = l.pointStarted
 	}
 	// The cleanup deletes the entries that precede the point, so only the point may know these offsets.
-	tail.LogStart, tail.KnownEnd = max(tail.LogStart, cut.LogStart), max(tail.KnownEnd, cut.End)
+	tail.LogStart = max(tail.LogStart, cut.LogStart)
+	tail.KnownEnd = max(tail.KnownEnd, cut.End)
 	return tail, completeAt
 }
 
@@ -227,7 +228,8 @@ func (s *Service) addNewestPoint(ctx context.Context, lost *lostSummary) error {
 		} else if err != nil {
 			return err
 		}
-		lost.cuts, lost.pointStarted = indexPartitions(c.partitions), p.Started
+		lost.cuts = indexPartitions(c.partitions)
+		lost.pointStarted = p.Started
 		break
 	}
 	return nil

@@ -291,7 +291,8 @@ func (r *journalRound) markBehind() {
 // add collects an entry, and stores the object if it is full.
 func (r *journalRound) add(ctx context.Context, e *journal.Entry) error {
 	const overhead = 100
-	r.entries, r.size = append(r.entries, *e), r.size+overhead+len(e.Topic)+len(e.Batches)
+	r.entries = append(r.entries, *e)
+	r.size = r.size + overhead + len(e.Topic) + len(e.Batches)
 	if r.size < journalObjectBytes {
 		return nil
 	}
@@ -333,7 +334,8 @@ func (r *journalRound) store(ctx context.Context) error {
 		*c = value
 	}
 	clear(r.advanced)
-	r.entries, r.size = nil, 0
+	r.entries = nil
+	r.size = 0
 	r.readAfter = time.Now()
 	return nil
 }

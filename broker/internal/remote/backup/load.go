@@ -204,7 +204,8 @@ func clampOffsets(g group.Saved, limits map[partitionID]offsetRange) group.Saved
 	for _, o := range g.Offsets {
 		limit, isCovered := limits[partitionID{o.TopicID, o.Partition}]
 		if nearest := min(max(o.Offset, limit.lowest), limit.highest); o.Offset >= 0 && o.Offset != nearest {
-			o.Offset, o.LeaderEpoch = nearest, kafka.NoLeaderEpoch
+			o.Offset = nearest
+			o.LeaderEpoch = kafka.NoLeaderEpoch
 		}
 		if o.ShareState != nil {
 			o.ShareState = new(o.ShareState.Below(limit.highest))

@@ -248,7 +248,9 @@ func (s *Service) runBackup(ctx context.Context, id string) bool {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.running, s.lastFailure, s.lastEnded = nil, nil, time.Now()
+	s.running = nil
+	s.lastFailure = nil
+	s.lastEnded = time.Now()
 	if err != nil {
 		s.lastFailure = &storetag.BackupFailure{ID: id, Time: time.Now(), Error: err.Error()}
 		s.failures++
@@ -272,7 +274,8 @@ func (s *Service) Status(ctx context.Context) storetag.BackupStatus {
 	status.RetentionMs = settings.Backup.Retention.Milliseconds()
 	// Read the state before the store, so that a backup that is no longer running is in the listing.
 	s.mu.Lock()
-	status.Running, status.LastFailure = s.running, s.lastFailure
+	status.Running = s.running
+	status.LastFailure = s.lastFailure
 	s.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
@@ -305,7 +308,8 @@ type Stats struct {
 // Stats returns the metrics without accessing the store.
 func (s *Service) Stats() (stats Stats) {
 	if m := s.opts.Catalog.Newest(); m != nil {
-		stats.Newest, stats.UncoveredTopics = m.Time, len(m.Uncovered)
+		stats.Newest = m.Time
+		stats.UncoveredTopics = len(m.Uncovered)
 	}
 	if settings := s.opts.Config(); !settings.Store.ReadOnly {
 		stats.Interval = settings.Backup.Interval

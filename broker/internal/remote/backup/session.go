@@ -202,7 +202,8 @@ func (s *session) take(ctx context.Context, args StepArgs) (_ StepResult, err er
 	case stepSaveOffsets:
 		commits, commitsErr := s.service.opts.Groups.SaveCommits(ctx)
 		shares, sharesErr := s.service.opts.Groups.SaveShareOffsets(ctx)
-		s.groups, err = append(shares, commits...), cmp.Or(commitsErr, sharesErr)
+		s.groups = append(shares, commits...)
+		err = cmp.Or(commitsErr, sharesErr)
 	case stepCut:
 		s.image = s.service.opts.Replicas.Image()
 		if err = s.cut.FixEnds(); err == nil {

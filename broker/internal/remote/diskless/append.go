@@ -76,7 +76,8 @@ func (s *Service) forward(leader kafka.NodeID, writes []*Write) {
 	done := func(resp kmsg.Response, err error) {
 		for i, result := range resultsOf(len(writes), leader, resp, err) {
 			w := writes[i]
-			w.Appended, w.Err = w.Replica.Forwarded(result.AppendInfo, result.epoch, w.epoch), result.err
+			w.Appended = w.Replica.Forwarded(result.AppendInfo, result.epoch, w.epoch)
+			w.Err = result.err
 		}
 		s.complete(writes)
 	}
@@ -149,7 +150,8 @@ func (s *Service) StartVerifications(ctx context.Context, all []*Verification) {
 	byLeader := map[kafka.NodeID][]*Verification{}
 	for _, v := range all {
 		leader, epoch, err := v.Replica.Destination(replica.AcksAll)
-		v.Epoch, v.Err = epoch, err
+		v.Epoch = epoch
+		v.Err = err
 		if err == nil {
 			byLeader[leader] = append(byLeader[leader], v)
 		}
@@ -163,7 +165,8 @@ func (s *Service) StartVerifications(ctx context.Context, all []*Verification) {
 		calls.Go(func() {
 			resp, err := s.peers[appendPeer].Do(ctx, leader, call.request())
 			for i, result := range resultsOf(len(all), leader, resp, err) {
-				all[i].Guard, all[i].Err = result.guard, result.err
+				all[i].Guard = result.guard
+				all[i].Err = result.err
 			}
 		})
 	}

@@ -120,7 +120,8 @@ func (s *Service) CheckObjects(ctx context.Context, args tiering.ObjectCheck) (c
 				// The status shows the result to users who may not be allowed to know the topic.
 				s.opts.Logger.Warn("Cannot check the diskless objects of a partition",
 					"partition", kafka.TopicPartition{Topic: topic.Name, Partition: index}.String(), "error", err)
-				unread, hasFailed[p.Leader] = unread+1, true
+				unread++
+				hasFailed[p.Leader] = true
 			} else if err != nil {
 				return len(c.contents), err
 			}
@@ -236,7 +237,8 @@ func fingerprintsOf(object []byte) (all []uint64) {
 		if err != nil || b.Check() != nil {
 			break
 		}
-		all, position = append(all, fingerprint(position, b.CRC())), position+int32(len(b))
+		all = append(all, fingerprint(position, b.CRC()))
+		position += int32(len(b))
 	}
 	return all
 }

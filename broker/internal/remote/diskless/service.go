@@ -151,7 +151,8 @@ func (s *Service) Status() storetag.DisklessStatus {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	status.BufferBytes, status.RejectedBatches = s.buffered, s.rejected
+	status.BufferBytes = s.buffered
+	status.RejectedBatches = s.rejected
 	status.ProducedBytes, status.SameRackBytes = s.produced.Load(), s.sameRack.Load()
 	// Let the error expire, because an idle broker has no upload that would clear it.
 	if s.uploadErr != nil && time.Since(s.uploadedAt) < 5*time.Minute {

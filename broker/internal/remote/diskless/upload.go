@@ -113,7 +113,8 @@ func (s *Service) put(ctx context.Context, id record.ObjectID, data []byte) erro
 func (s *Service) reportUpload(batches int, err error) {
 	s.mu.Lock()
 	before := s.uploadErr
-	s.uploadErr, s.uploadedAt = err, time.Now()
+	s.uploadErr = err
+	s.uploadedAt = time.Now()
 	if err != nil {
 		s.rejected += int64(batches)
 	}

@@ -27,7 +27,9 @@ func (m *Manager) Status(name string) (Status, bool) {
 		return s, true // The writer on this broker does not follow the table, so its last report may be outdated.
 	}
 	p := t.progress
-	s.Table, s.Warnings, s.Counters = p.Table, p.Warnings, p.Counters
+	s.Table = p.Table
+	s.Warnings = p.Warnings
+	s.Counters = p.Counters
 	if err := m.checkWriter(); err != nil {
 		s.Error = err.Error()
 	} else if p.Err != nil {
@@ -44,7 +46,8 @@ func (m *Manager) Status(name string) (Status, bool) {
 		isHeldBack = isHeldBack || m.opts.AwaitsSecondPhase(r.TopicPartition())
 		end := tableEnd(&p, index, r)
 		lag := int64(max(led.Stable-max(end, led.Start), 0))
-		s.LedPartitions, s.LagRecords = s.LedPartitions+1, s.LagRecords+lag
+		s.LedPartitions++
+		s.LagRecords += lag
 		s.Partitions = append(s.Partitions, storetag.TablePartition{
 			Partition: index, Leader: int32(m.opts.NodeID), LeaderEpoch: int32(led.LeaderEpoch),
 			TableOffset: int64(end), StableOffset: int64(led.Stable), LagRecords: lag, RetentionHeld: held,

@@ -232,7 +232,8 @@ func (c *check) run(ctx context.Context) error {
 		return fmt.Errorf("cannot delete orphans, because the key prefix %q does not end with a slash, so the objects "+
 			"of another cluster may match it: list the orphans without --delete-orphans, and review them", prefix)
 	}
-	c.known, c.listed = map[kafka.UUID]bool{}, map[uint64]bool{}
+	c.known = map[kafka.UUID]bool{}
+	c.listed = map[uint64]bool{}
 	segments, err := c.readMetadata(ctx)
 	if err != nil {
 		return err
@@ -328,7 +329,8 @@ func (c *check) readMetadata(ctx context.Context) (all []needed, _ error) {
 	add := func(s needed) {
 		c.known[s.ID] = true
 		if !isNeeded[s.ID] && (s.inRestorePoint || s.State == remotemeta.CopyFinished) {
-			all, isNeeded[s.ID] = append(all, s), true
+			all = append(all, s)
+			isNeeded[s.ID] = true
 		}
 	}
 	c.m.meta.Read(func(x *remotemeta.Index) {
@@ -392,7 +394,8 @@ func (c *check) checkOrphan(ctx context.Context, object objstore.Object) error {
 		return err
 	}
 	c.update(func(s *storetag.CheckStatus) {
-		s.Orphans, s.OrphanBytes = s.Orphans+1, s.OrphanBytes+object.Size
+		s.Orphans++
+		s.OrphanBytes += object.Size
 		if len(s.OrphanKeys) < maxOrphanKeys {
 			s.OrphanKeys = append(s.OrphanKeys, object.Key)
 		}

@@ -75,9 +75,11 @@ type delayedOffset struct {
 
 // follow records the current offset, and returns an offset that it has not been below for at least delayMs.
 func (d *delayedOffset) follow(current kafka.Offset, nowMs, delayMs int64) kafka.Offset {
-	d.value, d.next = min(d.value, current), min(d.next, current)
+	d.value = min(d.value, current)
+	d.next = min(d.next, current)
 	if d.value == d.next {
-		d.next, d.sinceMs = current, nowMs
+		d.next = current
+		d.sinceMs = nowMs
 	}
 	if nowMs-d.sinceMs >= delayMs {
 		d.value = d.next
@@ -227,7 +229,8 @@ func (c *tierCleaning) rewrite(ctx context.Context, old []remotemeta.Piece, isLa
 			if kept == nil && b.NextOffset() == s.End {
 				kept = c.pass.Placeholder(b) // It lets a consumer advance to the end of the segment.
 			}
-			c.bytesRead, size = c.bytesRead+int64(len(b)), size+int64(len(kept))
+			c.bytesRead += int64(len(b))
+			size += int64(len(kept))
 			changed = changed || !bytes.Equal(kept, b)
 			if kept == nil {
 				return true, nil

@@ -62,7 +62,8 @@ func (m *Manager) BeginCut() (*Cut, error) {
 		if tier := r.Log().Config().Tier; tier.Enabled && !tier.CopyDisabled {
 			if t := m.partitionOf(r).currentTerm(); t.isLeader {
 				h := &heldPartition{term: t, end: noCut, released: make(chan struct{})}
-				c.held[r], c.queue = h, append(c.queue, h)
+				c.held[r] = h
+				c.queue = append(c.queue, h)
 			}
 		}
 	}

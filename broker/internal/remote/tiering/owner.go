@@ -334,7 +334,9 @@ func (m *Manager) readOwners(ctx context.Context, o *ownership, self owner, shou
 			return err
 		}
 		o.content = string(data)
-		o.generation, o.current, o.wasOwner = o.generation+1, next.owner, o.wasOwner || next.owner == self
+		o.generation++
+		o.current = next.owner
+		o.wasOwner = o.wasOwner || next.owner == self
 		o.used = UsedNumbers{max(o.used.LeaderEpoch, next.LeaderEpoch), max(o.used.ProducerID, next.ProducerID)}
 		o.claimID, o.err = cmp.Or(next.ClaimID, legacyClaimID), m.ownerError(o, self)
 	}

@@ -183,7 +183,8 @@ func (p *partition) poll() {
 	p.mu.Unlock()
 	if due && t.start(&t.maintenance, "maintain the tier", t.maintain) {
 		p.mu.Lock()
-		t.seen, t.maintainedAt = now, time.Now()
+		t.seen = now
+		t.maintainedAt = time.Now()
 		p.mu.Unlock()
 	}
 }
@@ -211,7 +212,8 @@ func (t *term) start(k *task, what string, run func(context.Context) error) bool
 			t.m.opts.Logger.Warn("A task of tiered storage has failed and will be retried",
 				"partition", t.id.String(), "task", what, "error", err, "hint", "'moldau store status' shows the state")
 		}
-		k.running, k.err = false, err
+		k.running = false
+		k.err = err
 		if err == nil {
 			k.delays.Reset()
 			return

@@ -90,7 +90,8 @@ func (s *logState) planUpload(cut kafka.Offset) uploadPlan {
 	plan := uploadPlan{from: s.tierEnd(), to: cut}
 	committed := cut
 	if cut == noCut {
-		plan.to, committed = s.dueForUpload(), s.highWatermark
+		plan.to = s.dueForUpload()
+		committed = s.highWatermark
 	}
 	last, incomplete := s.seedProgress()
 	_, hasTier := s.view.At(s.start)
@@ -183,7 +184,8 @@ func (s *logState) whole() iter.Seq[extent] {
 func (s *logState) localFrom(offset kafka.Offset) (all []extent) {
 	for _, e := range s.local {
 		if e.start < offset && offset < e.end {
-			e.size, e.start = int64(float64(e.size)*float64(e.end-offset)/float64(e.end-e.start)), offset
+			e.size = int64(float64(e.size) * float64(e.end-offset) / float64(e.end-e.start))
+			e.start = offset
 		}
 		if e.end > offset {
 			all = append(all, e)
@@ -320,7 +322,8 @@ func (s *logState) planDeletions(
 	seen := map[*remotemeta.Segment]bool{}
 	add := func(segment *remotemeta.Segment, due bool) {
 		if due && segment.UploaderEpoch <= epoch && !seen[segment] {
-			all, seen[segment] = append(all, segment), true
+			all = append(all, segment)
+			seen[segment] = true
 		}
 	}
 	lowWatermark := others.lowWatermark

@@ -128,7 +128,8 @@ func (m *Manager) purgeDeletedTopics(ctx context.Context) error {
 	m.meta.Read(func(x *remotemeta.Index) {
 		for id, segments := range x.All() {
 			if m.isDeleted(id) {
-				unknown, hasLive = append(unknown, id), hasLive || slices.ContainsFunc(segments, isUndeleted)
+				unknown = append(unknown, id)
+				hasLive = hasLive || slices.ContainsFunc(segments, isUndeleted)
 			}
 		}
 	})

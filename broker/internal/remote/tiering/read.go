@@ -132,7 +132,8 @@ func (m *Manager) search(
 		return storage.Found{}, false, p.clientError(err)
 	}
 	log := p.remoteLog()
-	log.Waiter, log.Reader = nil, "timestamp lookups"
+	log.Waiter = nil
+	log.Reader = "timestamp lookups"
 	pieces := log.View.Between(log.Start, log.End)
 	for _, timestamp := range candidates(pieces) {
 		for _, piece := range pieces {

@@ -167,7 +167,8 @@ func (p *partition) producersAt(
 
 func (f follower) listOffset(ctx context.Context, timestamp int64) (kafka.Offset, kafka.LeaderEpoch, error) {
 	req := kmsg.NewPtrListOffsetsRequest()
-	req.Version, req.ReplicaID = req.MaxVersion(), int32(f.m.opts.NodeID)
+	req.Version = req.MaxVersion()
+	req.ReplicaID = int32(f.m.opts.NodeID)
 	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: f.id.Topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{
 		{Partition: f.id.Partition, CurrentLeaderEpoch: int32(f.epoch), Timestamp: timestamp},
 	}}}
@@ -186,7 +187,8 @@ func (f follower) listOffset(ctx context.Context, timestamp int64) (kafka.Offset
 // epochEnd returns the leader's largest epoch that is not above the given one, and its end offset.
 func (f follower) epochEnd(ctx context.Context, epoch kafka.LeaderEpoch) (kafka.LeaderEpoch, kafka.Offset, error) {
 	req := kmsg.NewPtrOffsetForLeaderEpochRequest()
-	req.Version, req.ReplicaID = req.MaxVersion(), int32(f.m.opts.NodeID)
+	req.Version = req.MaxVersion()
+	req.ReplicaID = int32(f.m.opts.NodeID)
 	req.Topics = []kmsg.OffsetForLeaderEpochRequestTopic{{
 		Topic: f.id.Topic,
 		Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{

@@ -102,8 +102,10 @@ func (t *term) status() storetag.PartitionStatus {
 		return status
 	}
 	end, tier := s.tierEnd(), s.config.Tier
-	status.LogStartOffset, status.LocalStartOffset = int64(s.start), int64(s.localStart)
-	status.RemoteEndOffset, status.HighWatermark = int64(end), int64(s.highWatermark)
+	status.LogStartOffset = int64(s.start)
+	status.LocalStartOffset = int64(s.localStart)
+	status.RemoteEndOffset = int64(end)
+	status.HighWatermark = int64(s.highWatermark)
 	status.CopyDisabled = !tier.Enabled || tier.CopyDisabled
 	for _, e := range s.local {
 		status.LocalBytes += e.diskSize

@@ -98,7 +98,8 @@ func (t *term) uploadRange(ctx context.Context, plan uploadPlan, isUrgent bool) 
 	if err != nil {
 		return log.ReportCorruption(err)
 	}
-	s.MaxTimestampMs, s.Dense = summary.MaxTimestampMs, summary.Dense && records.BaseOffset == s.Start
+	s.MaxTimestampMs = summary.MaxTimestampMs
+	s.Dense = summary.Dense && records.BaseOffset == s.Start
 	s.SetExtras(remotemeta.Extra{SeedEnd: plan.seedEnd})
 	aborted, err := log.CollectAborted(s.Start, s.End)
 	if err != nil {
@@ -220,11 +221,13 @@ func (t *term) describe(s *remotemeta.Segment, c content) (indexes layout.Indexe
 		indexes[layout.TxnIndex] = txn.AppendTo(indexes[layout.TxnIndex])
 	}
 	indexes[layout.ProducerSnapshot], indexes[layout.LeaderEpochs] = c.producers, leaderepoch.Encode(history)
-	s.TxnIndexCRC, s.NoTxnIndex = remoteread.Checksum(indexes[layout.TxnIndex]), len(c.aborted) == 0
+	s.TxnIndexCRC = remoteread.Checksum(indexes[layout.TxnIndex])
+	s.NoTxnIndex = len(c.aborted) == 0
 	s.EpochsCRC = remoteread.Checksum(indexes[layout.LeaderEpochs])
 
 	epochs, extra := leaderepoch.Between(historyBelow(c.epochs, s), s.Start, s.End), s.Extras()
-	s.FirstEpoch, extra.LaterEpochs = epochs[0].Epoch, epochs[1:]
+	s.FirstEpoch = epochs[0].Epoch
+	extra.LaterEpochs = epochs[1:]
 	s.SetExtras(extra)
 	s.ID, s.Broker, s.UploaderEpoch, s.CreatedMs = kafka.NewUUID(), t.m.opts.NodeID, t.epoch, time.Now().UnixMilli()
 	for _, old := range t.view().Between(s.Start, s.End) {

@@ -109,7 +109,8 @@ func (f *Fetcher) Follow(key Key, epoch kafka.LeaderEpoch, state State) {
 	}
 	p.followed = true
 	p.desired = Partition{Key: key, LeaderEpoch: epoch, State: state}
-	p.failures, p.resumeAt = 0, time.Time{}
+	p.failures = 0
+	p.resumeAt = time.Time{}
 	f.markChanged(p)
 }
 
@@ -197,7 +198,8 @@ func (f *Fetcher) addToRequest(r *Request, p *partition) {
 		f.sessionSize++
 		fallthrough
 	case fetched && p.sent != p.desired:
-		p.sent, p.inSession = p.desired, true
+		p.sent = p.desired
+		p.inSession = true
 		r.Partitions = append(r.Partitions, p.desired)
 	case !fetched && p.inSession:
 		f.sessionSize--
@@ -244,10 +246,12 @@ func (f *Fetcher) NextResumeTime() (at time.Time, ok bool) {
 // RequestSucceeded records that the leader responded to the last request. sessionID is the ID in the response, which is
 // fetchsession.NoSession if the leader keeps no session.
 func (f *Fetcher) RequestSucceeded(sessionID int32) {
-	f.rejections, f.retryAt = 0, time.Time{}
+	f.rejections = 0
+	f.retryAt = time.Time{}
 	f.isNewSession = f.sessionEpoch == fetchsession.InitialEpoch && sessionID != fetchsession.NoSession
 	if sessionID == fetchsession.NoSession {
-		f.sessionID, f.sessionEpoch = sessionID, fetchsession.InitialEpoch
+		f.sessionID = sessionID
+		f.sessionEpoch = fetchsession.InitialEpoch
 		return
 	}
 	f.sessionID, f.sessionEpoch = sessionID, fetchsession.NextEpoch(f.sessionEpoch)

@@ -91,7 +91,8 @@ type Request struct {
 // top-level errors FETCH_SESSION_ID_NOT_FOUND, INVALID_FETCH_SESSION_EPOCH and FETCH_SESSION_TOPIC_ID_ERROR if the
 // request does not match its session.
 func (c *Cache) Begin(f *Fetch, r Request, now time.Time) error {
-	f.cache, f.request = c, r
+	f.cache = c
+	f.request = r
 	if r.Epoch == InitialEpoch || r.Epoch == FinalEpoch {
 		f.deduplicate()
 		if s := c.find(&r); s != nil {
@@ -199,7 +200,8 @@ func (c *Cache) create(r Request, now time.Time) *Session {
 	if len(c.sessions) >= c.slots || !c.hasRoomLocked(r.FromReplica, len(r.Partitions)) {
 		evicted = c.evictFor(r.FromReplica, len(r.Partitions), now)
 		if evicted == nil && !r.FromReplica && len(c.sessions) >= c.slots {
-			c.refuseUntil, c.refusedSize = now.Add(refusalPeriod), len(r.Partitions)
+			c.refuseUntil = now.Add(refusalPeriod)
+			c.refusedSize = len(r.Partitions)
 		}
 		if evicted == nil || !c.hasRoomLocked(r.FromReplica, len(r.Partitions)) {
 			return nil

@@ -58,7 +58,8 @@ func (f *Fetch) deduplicate() {
 		f.seen[p.Key] = len(unique)
 		unique = append(unique, p)
 	}
-	f.request.Partitions, f.partitions = unique, unique
+	f.request.Partitions = unique
+	f.partitions = unique
 }
 
 // IsIncremental reports whether the request belongs to an existing session, in which case Partition.LastSent is

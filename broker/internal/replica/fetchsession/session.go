@@ -199,11 +199,13 @@ func (s *Session) activate(e *entry) {
 }
 
 func (s *Session) pushBack(e *entry) {
-	e.prev, e.next = s.root.prev, &s.root
+	e.prev = s.root.prev
+	e.next = &s.root
 	e.prev.next, s.root.prev = e, e
 }
 
 func (e *entry) unlink() {
 	e.prev.next, e.next.prev = e.next, e.prev
-	e.prev, e.next = nil, nil
+	e.prev = nil
+	e.next = nil
 }

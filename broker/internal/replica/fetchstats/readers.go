@@ -83,7 +83,9 @@ func (t *Table) RecordFetch(f *Fetcher, offset, highWatermark kafka.Offset) {
 		}
 		*r = reader{connection: f.Connection, client: observed.NewClient(f.ClientID, f.Host)}
 	}
-	r.last, r.readCommitted, r.lacksEpoch = sample{f.AtMs, offset}, f.ReadCommitted, f.LacksEpoch
+	r.last = sample{f.AtMs, offset}
+	r.readCommitted = f.ReadCommitted
+	r.lacksEpoch = f.LacksEpoch
 	if !begins {
 		return
 	}
@@ -101,7 +103,8 @@ func (t *Table) RecordThrottle(f *Fetcher, delay time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if r := t.findLocked(f); r != nil {
-		r.throttledMs, r.throttle = f.AtMs, delay
+		r.throttledMs = f.AtMs
+		r.throttle = delay
 	}
 }
 
@@ -158,7 +161,8 @@ func (t *Table) slotLocked(nowMs int64) *reader {
 	var silentMs int64
 	for i := range t.readers {
 		if ms := nowMs - t.readers[i].last.atMs; ms > silentMs {
-			oldest, silentMs = &t.readers[i], ms
+			oldest = &t.readers[i]
+			silentMs = ms
 		}
 	}
 	switch {

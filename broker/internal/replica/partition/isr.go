@@ -109,17 +109,20 @@ func (p *Partition) RecordFollowerFetch(f Fetch, leaderEnd kafka.Offset, now tim
 	case f.Offset >= state.leaderEndAtLastFetch && state.lastFetch.After(state.lastCaughtUp):
 		state.lastCaughtUp = state.lastFetch
 	}
-	state.logEndOffset, state.logStartOffset = f.Offset, f.LogStartOffset
+	state.logEndOffset = f.Offset
+	state.logStartOffset = f.LogStartOffset
 	state.leaderEndAtLastFetch = max(leaderEnd, state.leaderEndAtLastFetch)
 	state.lastFetch = now
-	state.brokerEpoch, state.idle = f.BrokerEpoch, f.Idle
+	state.brokerEpoch = f.BrokerEpoch
+	state.idle = f.Idle
 }
 
 // endIdle sets the follower's last caught-up time to now if its incremental fetches have been skipping the partition.
 // It is called when the partition changes. Until then, the follower had all records.
 func (f *follower) endIdle(now time.Time) {
 	if f.idle {
-		f.idle, f.lastCaughtUp = false, now
+		f.idle = false
+		f.lastCaughtUp = now
 	}
 }
 

@@ -68,9 +68,12 @@ func (p *Partition) Update(r Registration, logEndOffset kafka.Offset, now time.T
 	if !begins && r.PartitionEpoch <= p.registration.PartitionEpoch {
 		return // Ignore partition metadata that is not newer than the current state.
 	}
-	p.registration, p.pending, p.held = r, nil, p.held && !begins
+	p.registration = r
+	p.pending = nil
+	p.held = p.held && !begins
 	if r.Leader != p.self {
-		p.role, p.followers = followerOf, nil
+		p.role = followerOf
+		p.followers = nil
 		return
 	}
 	p.role = leader
@@ -83,7 +86,8 @@ func (p *Partition) Update(r Registration, logEndOffset kafka.Offset, now time.T
 // Retire marks the replica as neither leader nor follower, after the partition was deleted or reassigned to other
 // brokers.
 func (p *Partition) Retire() {
-	p.role, p.held = retired, false
+	p.role = retired
+	p.held = false
 	p.followers = nil
 	p.pending = nil
 }
@@ -120,7 +124,8 @@ func (p *Partition) IsHeld() bool { return p.held }
 // Release ends Hold in the given leader epoch, which now begins at epochStart.
 func (p *Partition) Release(epoch kafka.LeaderEpoch, epochStart kafka.Offset) {
 	if p.held && epoch == p.registration.LeaderEpoch {
-		p.held, p.epochStart = false, epochStart
+		p.held = false
+		p.epochStart = epochStart
 	}
 }
 

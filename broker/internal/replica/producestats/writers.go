@@ -42,7 +42,8 @@ type writer struct {
 
 // Record counts n records that a client has appended at the time now.
 func (t *Table) Record(principal, clientID string, n int64, now time.Time) {
-	principal, clientID = principal[:min(len(principal), maxNameSize)], clientID[:min(len(clientID), maxNameSize)]
+	principal = principal[:min(len(principal), maxNameSize)]
+	clientID = clientID[:min(len(clientID), maxNameSize)]
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.meterLocked(principal, clientID, now).add(n, now)

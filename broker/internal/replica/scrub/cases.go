@@ -145,7 +145,9 @@ func (s *Scrubber) nextCase() (key segmentKey, first *repairCase, due time.Time)
 	defer s.mu.Unlock()
 	for k, c := range s.cases {
 		if first == nil || c.retryAt.Before(due) {
-			key, first, due = k, c, c.retryAt
+			key = k
+			first = c
+			due = c.retryAt
 		}
 	}
 	return key, first, due

@@ -149,10 +149,14 @@ func (s *Scrubber) sourceOn(broker kafka.NodeID, l *storage.Log) storage.Source 
 	tp := l.TopicPartition()
 	return func(ctx context.Context, from kafka.Offset) ([]byte, error) {
 		p := kmsg.NewFetchRequestTopicPartition()
-		p.Partition, p.FetchOffset, p.PartitionMaxBytes = tp.Partition, int64(from), fetchBytes
+		p.Partition = tp.Partition
+		p.FetchOffset = int64(from)
+		p.PartitionMaxBytes = fetchBytes
 		req := kmsg.NewPtrFetchRequest()
 		req.Version = req.MaxVersion()
-		req.ReplicaID, req.MaxBytes, req.SessionEpoch = int32(kafka.NoNode), fetchBytes, -1
+		req.ReplicaID = int32(kafka.NoNode)
+		req.MaxBytes = fetchBytes
+		req.SessionEpoch = -1
 		req.Topics = []kmsg.FetchRequestTopic{
 			{Topic: tp.Topic, TopicID: l.TopicID(), Partitions: []kmsg.FetchRequestTopicPartition{p}},
 		}
@@ -191,10 +195,12 @@ func (s *Scrubber) resign(ctx context.Context, l *storage.Log, successor kafka.N
 	// The request leaves the ISR as it is, so a controller that does not know the tag changes nothing.
 	p := kmsg.NewAlterPartitionRequestTopicPartition()
 	p.Partition = tp.Partition
-	p.LeaderEpoch, p.PartitionEpoch = int32(current.LeaderEpoch), int32(current.PartitionEpoch)
+	p.LeaderEpoch = int32(current.LeaderEpoch)
+	p.PartitionEpoch = int32(current.PartitionEpoch)
 	for _, id := range current.ISR {
 		member := kmsg.NewAlterPartitionRequestTopicPartitionNewEpochISR()
-		member.BrokerID, member.BrokerEpoch = int32(id), -1
+		member.BrokerID = int32(id)
+		member.BrokerEpoch = -1
 		p.NewEpochISR = append(p.NewEpochISR, member)
 	}
 	extension.PutJSON(&p.UnknownTags, extension.SuccessorTag, successor)

@@ -159,7 +159,8 @@ func (s *Scrubber) scanPeriodic(ctx context.Context) {
 		return // The interruption came before it could be received.
 	}
 	if s.schedule.Next == nil {
-		s.schedule.Started, s.schedule.Next = time.Now(), &position{}
+		s.schedule.Started = time.Now()
+		s.schedule.Next = &position{}
 	}
 	resume := *s.schedule.Next
 	s.mu.Unlock()
@@ -185,7 +186,8 @@ func (s *Scrubber) scanPeriodic(ctx context.Context) {
 		}
 	}
 	s.mu.Lock()
-	s.schedule.Completed, s.schedule.Next = time.Now(), nil
+	s.schedule.Completed = time.Now()
+	s.schedule.Next = nil
 	took, damaged := time.Since(s.schedule.Started), len(s.cases)
 	s.mu.Unlock()
 	s.saveCheckpoint()

@@ -160,20 +160,24 @@ func (o Origin) line(kind string) Line {
 
 func (e event) line(count int64) Line {
 	l := e.Origin.line(e.kind)
-	l.Allowed, l.Count = new(e.decision.Allowed), count
+	l.Allowed = new(e.decision.Allowed)
+	l.Count = count
 	if e.aggregated {
 		l.Detail = "various"
 		return l
 	}
 	if e.kind == kindLogin {
-		l.Mechanism, l.Error = e.Via, e.failure
+		l.Mechanism = e.Via
+		l.Error = e.failure
 		return l
 	}
 	l.Request = e.RequestName()
 	l.ResourceType = e.action.Resource.Type.String()
 	l.Resource = e.action.Resource.Name
 	if e.topicRule != "" {
-		l.Rule, l.Detail, l.Error = "topic rule "+e.topicRule, e.failure, kerr.PolicyViolation.Message
+		l.Rule = "topic rule " + e.topicRule
+		l.Detail = e.failure
+		l.Error = kerr.PolicyViolation.Message
 		return l
 	}
 	l.Operation = acl.Name(e.action.Operation)
@@ -183,7 +187,8 @@ func (e event) line(count int64) Line {
 
 // encode returns the line as JSON with the current time, without a trailing newline.
 func (l Line) encode(node kafka.NodeID) []byte {
-	l.Time, l.Node = time.Now().UTC().Truncate(time.Millisecond), node
+	l.Time = time.Now().UTC().Truncate(time.Millisecond)
+	l.Node = node
 	text, _ := json.Marshal(l) // Marshaling a Line cannot fail.
 	return text
 }

@@ -62,7 +62,8 @@ func (o *Outlet) add(line []byte, limit int) {
 		o.Lost.Add(1)
 		return
 	}
-	o.lines, o.size = append(o.lines, line), o.size+len(line)
+	o.lines = append(o.lines, line)
+	o.size += len(line)
 	select {
 	case o.wake <- struct{}{}:
 	default:
@@ -136,7 +137,7 @@ func (o *Outlet) markWritten(n, size int) {
 	clear(o.lines[:n])
 	lost := o.unreported
 	o.lines = o.lines[n:]
-	o.size = o.size - size
+	o.size -= size
 	o.unreported = 0
 	o.mu.Unlock()
 	if lost > 0 {

@@ -125,7 +125,8 @@ func (c *conversation) handshake(r *network.Request) {
 	default:
 		c.mechanism, c.exchange = chosen, c.logins.begin(chosen, r.Conn)
 	}
-	c.state, c.raw = authenticating, req.Version == 0
+	c.state = authenticating
+	c.raw = req.Version == 0
 	r.Conn.SetFraming(network.Framing{MaxBytes: c.listener.settings.MaxReceiveSize, Raw: c.raw})
 	r.Respond(network.Response{Message: resp})
 }
@@ -145,7 +146,8 @@ func (c *conversation) authenticate(ctx context.Context, r *network.Request) {
 	}
 	step := c.step(ctx, r.Conn, req.SASLAuthBytes)
 	resp := req.ResponseKind().(*kmsg.SASLAuthenticateResponse)
-	resp.SASLAuthBytes, resp.ErrorMessage = step.Response, new("")
+	resp.SASLAuthBytes = step.Response
+	resp.ErrorMessage = new("")
 	switch {
 	case step.Rejection != nil && step.Response == nil:
 		c.reject(r, protocol.ErrorResponse(req, c.authenticationError(step.Rejection)), step.Rejection)
@@ -216,7 +218,8 @@ func (c *conversation) accept(ctx context.Context, conn *network.Conn, identity 
 // has already expired.
 func (c *conversation) startSession(r *network.Request, identity *sasl.Identity) time.Duration {
 	now := time.Now()
-	c.expires, c.kerberosEnds = identity.Expires, identity.KerberosEnds
+	c.expires = identity.Expires
+	c.kerberosEnds = identity.KerberosEnds
 	if limit := c.mechanism.maxReauth; limit > 0 && (c.expires.IsZero() || c.expires.Sub(now) > limit) {
 		c.expires = now.Add(limit)
 	}

@@ -77,7 +77,8 @@ func ProofOf(conn *network.Conn) (Proof, error) {
 		if c.mechanism.isTicket() {
 			return Proof{}, errors.New("the connection belongs to an HTTP service: connect with your own credentials")
 		}
-		p.Mechanism, p.Expires = c.mechanism.name, c.expires
+		p.Mechanism = c.mechanism.name
+		p.Expires = c.expires
 		if !c.kerberosEnds.IsZero() {
 			p.LimitTo(c.kerberosEnds)
 		}
@@ -155,7 +156,8 @@ func (all *Logins) Checker(p Proof) func() error {
 		if err := checkChain(p, stores); err != nil {
 			return err
 		}
-		verifiedWith, verifiedAt = stores, time.Now()
+		verifiedWith = stores
+		verifiedAt = time.Now()
 		return nil
 	}
 }

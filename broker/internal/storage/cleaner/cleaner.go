@@ -125,7 +125,8 @@ func (c *Cleaner) Run(ctx context.Context) error {
 		for ; len(queue) > 0 && c.hasIdleThread(); queue = queue[1:] {
 			next := queue[0]
 			c.mu.Lock()
-			c.cleaning[next.log.TopicPartition()], c.stats.LastRun = true, time.Now()
+			c.cleaning[next.log.TopicPartition()] = true
+			c.stats.LastRun = time.Now()
 			c.mu.Unlock()
 			wg.Go(func() { c.finish(ctx, next, c.clean(ctx, next.log)) })
 		}
@@ -197,7 +198,8 @@ func (c *Cleaner) scan() (due []candidate) {
 	})
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.stats.ScanStats, c.stats.LastRun = found, time.Now()
+	c.stats.ScanStats = found
+	c.stats.LastRun = time.Now()
 	maps.DeleteFunc(c.backlogs, func(l *storage.Log, _ *admission.Backlog) bool { return caughtUp[l] || !compacted[l] })
 	maps.DeleteFunc(c.uncleanable, func(l *storage.Log, _ failure) bool { return !compacted[l] })
 	maps.DeleteFunc(c.lastOutOfSync, func(_ *storage.Log, at time.Time) bool { return time.Since(at) >= writeBackTime })

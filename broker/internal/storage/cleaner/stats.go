@@ -80,9 +80,11 @@ func (c *Cleaner) Status(l *storage.Log) (cleanertag.Status, bool) {
 	case backlog.Due:
 		s.State = "due"
 	case backlog.DirtyBytes > 0:
-		s.State, s.Reason = "waiting", "for min.cleanable.dirty.ratio"
+		s.State = "waiting"
+		s.Reason = "for min.cleanable.dirty.ratio"
 	case s.WaitingBytes > 0:
-		s.State, s.Reason = "waiting", "for "+string(backlog.Obstacle)
+		s.State = "waiting"
+		s.Reason = "for " + string(backlog.Obstacle)
 	default:
 		s.State = "clean"
 	}

@@ -26,7 +26,8 @@ func snapshotEntryOf(id kafka.ProducerID, p *producer) SnapshotEntry {
 		CurrentTxnFirstOffset: p.txnFirstOffset,
 	}}
 	if last := p.last(); last != nil {
-		e.LastOffset, e.OffsetDelta = last.LastOffset, last.OffsetDelta
+		e.LastOffset = last.LastOffset
+		e.OffsetDelta = last.OffsetDelta
 	}
 	return e
 }

@@ -154,7 +154,8 @@ func (m *Manager) endTxn(b record.Batch, mk marker) *CompletedTxn {
 	p.lastTimestamp = mk.timestamp
 	p.txnFirstOffset = kafka.UnknownOffset
 	if mk.Commit {
-		p.commitMs, p.commitEpoch = mk.timestamp, p.epoch
+		p.commitMs = mk.timestamp
+		p.commitEpoch = p.epoch
 	} else {
 		m.resetSender(b).abortOffset = b.BaseOffset()
 	}
@@ -250,7 +251,8 @@ func (m *Manager) RemoveExpired(nowMs int64) {
 	})
 	maps.DeleteFunc(m.senders, func(id kafka.ProducerID, _ *epochSender) bool { return m.producers[id] == nil })
 	if len(m.producers) == 0 {
-		m.producers, m.senders = nil, nil
+		m.producers = nil
+		m.senders = nil
 	}
 	maps.DeleteFunc(m.verifications, func(_ kafka.ProducerID, v *verification) bool {
 		return nowMs-v.startedMs >= expirationMs

@@ -20,7 +20,8 @@ func (m *Manager) ForgetMirrored(part Mirrored, nowMs int64) {
 		}
 		hadBatches := p.n > 0
 		for p.n > 0 && p.batch(0).LastOffset < part.End {
-			p.first, p.n = (p.first+1)%maxRecentBatches, p.n-1
+			p.first = (p.first + 1) % maxRecentBatches
+			p.n--
 		}
 		if p.n == 0 && !p.inTxn() && (hadBatches || p.lastTimestamp <= part.EndMs) {
 			delete(m.producers, id)

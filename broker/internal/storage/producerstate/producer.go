@@ -97,7 +97,8 @@ func (p *producer) findDuplicate(epoch kafka.ProducerEpoch, first, last int32) *
 func (p *producer) setEpoch(epoch kafka.ProducerEpoch) {
 	if p.epoch != epoch {
 		p.epoch = epoch
-		p.n, p.first = 0, 0
+		p.n = 0
+		p.first = 0
 	}
 }
 

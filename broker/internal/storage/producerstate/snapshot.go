@@ -171,7 +171,8 @@ func decodeSnapshotEntry(b []byte) snapshotEntry {
 	p.lastTimestamp = last.Timestamp
 	p.coordinatorEpoch = int32(binary.BigEndian.Uint32(b[34:]))
 	if p.coordinatorEpoch != noCoordinatorEpoch {
-		p.commitMs, p.commitEpoch = p.lastTimestamp, p.epoch
+		p.commitMs = p.lastTimestamp
+		p.commitEpoch = p.epoch
 	}
 	if first := binary.BigEndian.Uint64(b[38:]); first <= math.MaxInt64 {
 		p.txnFirstOffset = kafka.Offset(first)

@@ -89,10 +89,12 @@ func (m *Manager) loadListed(
 			return m.mapEnd, err
 		}
 		m.restore(entries, nowMs)
-		m.mapEnd, m.snapEnd = offset, offset
+		m.mapEnd = offset
+		m.snapEnd = offset
 		return m.mapEnd, nil
 	}
-	m.mapEnd, m.snapEnd = logStartOffset, logStartOffset
+	m.mapEnd = logStartOffset
+	m.snapEnd = logStartOffset
 	return m.mapEnd, nil
 }
 

@@ -75,7 +75,8 @@ func (m *Manager) StartVerification(v Verification) (Guard, error) {
 func (v *verification) observe(epoch kafka.ProducerEpoch, sequence int32) {
 	switch {
 	case epoch > v.epoch:
-		v.epoch, v.lowestSequence = epoch, sequence
+		v.epoch = epoch
+		v.lowestSequence = sequence
 	case epoch == v.epoch:
 		v.lowestSequence = min(v.lowestSequence, sequence)
 	}

@@ -78,6 +78,7 @@ func (s *Segment) truncateDamage(size int64, next kafka.Offset) {
 		return
 	}
 	last := &kept.Ranges[len(kept.Ranges)-1]
-	last.EndPosition, last.End = min(last.EndPosition, size), min(last.End, next)
+	last.EndPosition = min(last.EndPosition, size)
+	last.End = min(last.End, next)
 	s.SetDamage(&kept)
 }

@@ -96,5 +96,6 @@ func (s *scanner) readBatch(h header, large *bytes.Buffer) ([]byte, error) {
 func (s *Slice) Narrow(first, last Extent) {
 	s.Position = first.position
 	s.Size = int(last.position-first.position) + last.size
-	s.BaseOffset, s.UpperBound = first.First, last.End
+	s.BaseOffset = first.First
+	s.UpperBound = last.End
 }

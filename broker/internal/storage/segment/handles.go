@@ -110,7 +110,8 @@ func (hs *Handles) open(h *handle, disk *vfs.Disk, path func() string, flag int)
 	if err != nil {
 		return nil, err
 	}
-	h.file, h.disk = f, disk
+	h.file = f
+	h.disk = disk
 	h.discarded.Store(false)
 	h.recent.Store(true)
 	hs.mu.Lock()
@@ -228,7 +229,8 @@ func (hs *Handles) detach(h *handle) (f vfs.File, unsynced bool) {
 		}
 		h.closedEarly.Changed(h.disk)
 	}
-	f, h.file = h.file, nil
+	f = h.file
+	h.file = nil
 	last := len(hs.files) - 1
 	hs.files[h.slot] = hs.files[last]
 	hs.files[h.slot].slot = h.slot

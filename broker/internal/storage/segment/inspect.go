@@ -41,7 +41,8 @@ func ParseTimeIndexEntry(base kafka.Offset, b []byte) TimestampOffset {
 // FindEnd returns the offset after the last complete batch of a .log file, and the file's latest leader epoch. The file
 // must not belong to an open log. FindEnd scans from the last index entry, if there is one, and modifies nothing.
 func FindEnd(fsys vfs.FS, path string, base kafka.Offset) (next kafka.Offset, epoch kafka.LeaderEpoch, err error) {
-	next, epoch = base, kafka.NoLeaderEpoch
+	next = base
+	epoch = kafka.NoLeaderEpoch
 	f, err := fsys.OpenFile(path, os.O_RDONLY, 0)
 	if err != nil {
 		return next, epoch, err

@@ -92,8 +92,10 @@ func (s *Segment) setIndexes(offsets, times int, lastTime []byte) {
 	s.offsets.reset(int32(offsets))
 	s.times.reset(int32(times))
 	s.lastTime = record.NoTimestamp
-	s.sinceIndexEntry, s.firstTimestamp = 0, unknownTimestamp
-	s.staleOffsets, s.staleTimes = true, true
+	s.sinceIndexEntry = 0
+	s.firstTimestamp = unknownTimestamp
+	s.staleOffsets = true
+	s.staleTimes = true
 	s.sealed = false
 	s.times.mu.Lock()
 	defer s.times.mu.Unlock()
@@ -209,7 +211,8 @@ func (s *Segment) Recover(limits Limits, from kafka.Offset, each func(record.Bat
 		if err := s.indexBatch(h, limits.IndexInterval); err != nil {
 			return TrailingBytes{}, err
 		}
-		next, position = h.lastOffset+1, h.end()
+		next = h.lastOffset + 1
+		position = h.end()
 	}
 	if s.CachedLargestTimestamp().Offset >= next {
 		// The time index refers to records that no longer exist, so scan the whole segment.

@@ -89,7 +89,8 @@ func (s *Slice) AvoidPlaceholders() (next kafka.Offset, err error) {
 		case h.placeholder && (h.position == s.Position || next != kafka.UnknownOffset):
 			next = h.lastOffset + 1
 		case h.placeholder:
-			s.Size, s.UpperBound = int(h.position-s.Position), h.baseOffset
+			s.Size = int(h.position - s.Position)
+			s.UpperBound = h.baseOffset
 			return next, nil
 		case next != kafka.UnknownOffset:
 			return next, nil
@@ -119,7 +120,9 @@ func (s *Segment) Read(
 		if max(from, s.base) >= damaged.Start {
 			return Slice{}, false, ErrDamaged
 		}
-		size, next, first = damaged.Position, damaged.Start, header{}
+		size = damaged.Position
+		next = damaged.Start
+		first = header{}
 	}
 	if from >= next || size == 0 {
 		return Slice{}, false, nil

@@ -129,7 +129,8 @@ func (s *scanner) next() (header, error) {
 	if err != nil {
 		return header{}, &CorruptError{File: s.file.Name(), Position: s.position, Err: err}
 	}
-	s.position, s.low = h.end(), h.lastOffset+1
+	s.position = h.end()
+	s.low = h.lastOffset + 1
 	return h, nil
 }
 
@@ -144,7 +145,8 @@ func (s *scanner) buffered() []byte {
 func (s *scanner) fill() error {
 	want := int(min(int64(len(s.buf)), s.limit-s.position))
 	n, err := s.file.ReadAt(s.buf[:want], s.position)
-	s.bufStart, s.bufLen = s.position, n
+	s.bufStart = s.position
+	s.bufLen = n
 	if n < want && !errors.Is(err, io.EOF) {
 		return err
 	}

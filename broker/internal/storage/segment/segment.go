@@ -61,10 +61,12 @@ func (t *tail) load() (size int64, next kafka.Offset) {
 func (t *tail) loadLast() (size int64, next kafka.Offset, last header) {
 	for {
 		before := t.sequence.Load()
-		size, next = t.size.Load(), kafka.Offset(t.next.Load())
+		size = t.size.Load()
+		next = kafka.Offset(t.next.Load())
 		last = header{size: int(t.lastSize.Load()), baseOffset: kafka.Offset(t.lastBase.Load())}
 		if before&1 == 0 && t.sequence.Load() == before {
-			last.position, last.lastOffset = size-int64(last.size), next-1
+			last.position = size - int64(last.size)
+			last.lastOffset = next - 1
 			return size, next, last
 		}
 		runtime.Gosched()
@@ -167,7 +169,8 @@ func New(dir *Dir, base kafka.Offset, nowMs int64) *Segment {
 	s := newSegment(dir, base, nowMs)
 	s.resetIndexes()
 	s.tail.store(0, base)
-	s.noFile, s.noIndexFiles = true, true
+	s.noFile = true
+	s.noIndexFiles = true
 	return s
 }
 
@@ -287,7 +290,8 @@ func (s *Segment) Append(batches []byte, limits Limits) error {
 		if f.Truncate(size) != nil {
 			// The failed write left bytes that could not be truncated. Readers never see them. Treat them as
 			// preallocated space, so that they are truncated when the segment is rolled or closed.
-			s.reserved, s.sealed = max(s.reserved, size+int64(len(batches))), false
+			s.reserved = max(s.reserved, size+int64(len(batches)))
+			s.sealed = false
 		}
 		return err
 	}

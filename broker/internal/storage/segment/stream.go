@@ -36,7 +36,9 @@ type Stream struct {
 // *CorruptError for a damaged batch, and the errors of the Reader.
 func (s *Stream) Next() ([]byte, error) {
 	s.buf = s.buf[:copy(s.buf, s.buf[s.returned:])]
-	s.Position, s.Size, s.returned = s.Position+int64(s.returned), s.Size-int64(s.returned), 0
+	s.Position += int64(s.returned)
+	s.Size -= int64(s.returned)
+	s.returned = 0
 	if s.Size == 0 {
 		return nil, io.EOF
 	}
@@ -55,7 +57,9 @@ func (s *Stream) Next() ([]byte, error) {
 		}
 		switch {
 		case err == nil:
-			s.returned, s.Start, s.started = int(h.end()), h.lastOffset+1, true
+			s.returned = int(h.end())
+			s.Start = h.lastOffset + 1
+			s.started = true
 		case s.returned > 0:
 			return s.buf[:s.returned], nil // The next call reads the rest of this batch, or reports its damage.
 		default:
@@ -139,7 +143,8 @@ func (x *IndexBuilder) Add(batches []byte) {
 
 func (x *IndexBuilder) indexTime() {
 	if x.largest.timestamp > x.lastTime {
-		x.times, x.lastTime = appendTimeEntry(x.times, x.largest), x.largest.timestamp
+		x.times = appendTimeEntry(x.times, x.largest)
+		x.lastTime = x.largest.timestamp
 	}
 }
 

@@ -23,7 +23,8 @@ func (s *Segment) Truncate(offset kafka.Offset) (next kafka.Offset, err error) {
 	}
 	next = s.base
 	if damaged, ok := s.nextDamage(offset); ok && damaged.Start == offset {
-		size, next = damaged.Position, offset
+		size = damaged.Position
+		next = offset
 	} else if size > 0 {
 		if size, next, err = s.endBelow(offset, size); err != nil {
 			return 0, err
@@ -57,7 +58,8 @@ func (s *Segment) endBelow(offset kafka.Offset, size int64) (position int64, nex
 		if err != nil || h.lastOffset >= offset {
 			return position, next, nil
 		}
-		position, next = h.end(), h.lastOffset+1
+		position = h.end()
+		next = h.lastOffset + 1
 	}
 }
 

@@ -61,7 +61,8 @@ func (s *Segment) loadTxnsLocked() error {
 	if err != nil {
 		return &CorruptError{File: s.path(TxnIndexSuffix), Position: int64(len(entries) * txnEntrySize), Err: err}
 	}
-	s.txns.inFile, s.txns.loaded = len(entries), true
+	s.txns.inFile = len(entries)
+	s.txns.loaded = true
 	s.txns.entries = append(entries, s.txns.entries...)
 	return nil
 }
@@ -89,7 +90,8 @@ func (s *Segment) readTxnFile() ([]byte, error) {
 // MarkNoTxnIndex records that the segment has no .txnindex file, which avoids an attempt to open it.
 func (s *Segment) MarkNoTxnIndex() {
 	s.txns.mu.Lock()
-	s.txns.loaded, s.txns.entries = true, nil
+	s.txns.loaded = true
+	s.txns.entries = nil
 	s.txns.mu.Unlock()
 }
 

@@ -121,7 +121,8 @@ func (s *Segment) VerifyRead(from kafka.Offset, slice *Slice, epochAt EpochFunc)
 	part := span{Start: s.base}
 	part.EndPosition, part.End = s.tail.load()
 	if r, ok := s.nextDamage(from); ok {
-		part.EndPosition, part.End = r.Position, r.Start
+		part.EndPosition = r.Position
+		part.End = r.Start
 	}
 	stop := part.EndPosition
 	if slice.seg == s {

@@ -152,7 +152,8 @@ func (v *batchVerifier) accept(h header, b []byte) bool {
 	v.endDamage(h.position, h.baseOffset)
 	v.afterGap = header{}
 	if h.baseOffset > v.next {
-		v.afterGap, v.gapStart = h, v.next
+		v.afterGap = h
+		v.gapStart = v.next
 	}
 	v.next = h.lastOffset + 1
 	return true
@@ -185,7 +186,8 @@ func (v *batchVerifier) checkOffsets(h header) error {
 func (v *batchVerifier) checkEpoch(h header, b record.Batch) error {
 	err := v.epochAt.Check(b)
 	explained := b.LeaderEpoch() == v.epoch || v.epochDiffers
-	v.epoch, v.epochDiffers = b.LeaderEpoch(), err != nil
+	v.epoch = b.LeaderEpoch()
+	v.epochDiffers = err != nil
 	if err == nil || explained || v.followingEpochDiffers(h) {
 		return nil
 	}
@@ -218,14 +220,16 @@ func (v *batchVerifier) beginDamage(position int64, reason error) {
 	if !v.inDamage && n < maxDamagedRanges && (n == 0 || d.Ranges[n-1].EndPosition < position) {
 		d.Ranges = append(d.Ranges, DamagedRange{Position: position, Start: v.next})
 	}
-	v.inDamage, v.afterGap = true, header{}
+	v.inDamage = true
+	v.afterGap = header{}
 }
 
 // endDamage ends the current damaged range, if there is one.
 func (v *batchVerifier) endDamage(position int64, offset kafka.Offset) {
 	if v.inDamage {
 		last := &v.damage.Ranges[len(v.damage.Ranges)-1]
-		last.EndPosition, last.End = position, offset
+		last.EndPosition = position
+		last.End = offset
 		v.inDamage = false
 	}
 }

@@ -158,7 +158,8 @@ func (g *Group) MarkDead(now time.Time, err error) {
 func (g *Group) Reset(now time.Time) {
 	g.shutDown(kerr.UnknownMemberID)
 	empty := NewGroup(now, g.id, g.env)
-	empty.generation, empty.protocolType = g.generation, g.protocolType
+	empty.generation = g.generation
+	empty.protocolType = g.protocolType
 	*g = *empty
 }
 
@@ -177,7 +178,8 @@ func (g *Group) shutDown(err *kerr.Error) {
 
 func (g *Group) transitionTo(now time.Time, s State) {
 	invariant.Assert(s.canFollow(g.state), "group %q goes from %v to %v", g.id, g.state, s)
-	g.previousState, g.state = g.state, s
+	g.previousState = g.state
+	g.state = s
 	g.stateTime = now
 }
 
@@ -234,7 +236,8 @@ func (g *Group) update(
 	g.countProtocols(m, -1)
 	m.protocols = protocols
 	g.countProtocols(m, 1)
-	m.rebalanceTimeout, m.sessionTimeout = rebalanceTimeout, sessionTimeout
+	m.rebalanceTimeout = rebalanceTimeout
+	m.sessionTimeout = sessionTimeout
 	if m.join == nil {
 		g.awaitingJoin++
 	} else {
@@ -338,7 +341,8 @@ func (g *Group) selectProtocol() string {
 	winner, maxVotes := "", 0
 	for _, p := range g.order[0].protocols {
 		if votes[p.Name] > maxVotes {
-			winner, maxVotes = p.Name, votes[p.Name]
+			winner = p.Name
+			maxVotes = votes[p.Name]
 		}
 	}
 	return winner

@@ -238,7 +238,8 @@ func (g *Group) storeRejoined(m *member, oldLeader string, version int16) *Store
 		default:
 			// Report the old leader ID, because an old client would compute an assignment if it saw itself as the
 			// leader (KIP-814).
-			resp.LeaderID, resp.Members = oldLeader, nil
+			resp.LeaderID = oldLeader
+			resp.Members = nil
 		}
 		g.completeJoin(m, resp)
 		// Restart the session timer, which may have fired without effect while the member was waiting.

@@ -34,8 +34,10 @@ func (g *Group) record(assignments map[string][]byte) *kmsg.GroupMetadataValue {
 	value.Members = make([]kmsg.GroupMetadataValueMember, 0, len(g.order))
 	for _, m := range g.order {
 		vm := kmsg.NewGroupMetadataValueMember()
-		vm.MemberID, vm.InstanceID = m.id, m.instanceID
-		vm.ClientID, vm.ClientHost = m.clientID, m.clientHost
+		vm.MemberID = m.id
+		vm.InstanceID = m.instanceID
+		vm.ClientID = m.clientID
+		vm.ClientHost = m.clientHost
 		vm.RebalanceTimeoutMillis = int32(m.rebalanceTimeout.Milliseconds())
 		vm.SessionTimeoutMillis = int32(m.sessionTimeout.Milliseconds())
 		vm.Subscription, _ = m.metadata(g.protocol)

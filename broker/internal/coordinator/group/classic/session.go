@@ -35,7 +35,8 @@ func (g *Group) Leave(now time.Time, leaving []kmsg.LeaveGroupRequestMember) ([]
 	left := 0
 	for i, l := range leaving {
 		responses[i] = kmsg.NewLeaveGroupResponseMember()
-		responses[i].MemberID, responses[i].InstanceID = l.MemberID, l.InstanceID
+		responses[i].MemberID = l.MemberID
+		responses[i].InstanceID = l.InstanceID
 		if err := g.leave(now, l); err != nil {
 			responses[i].ErrorCode = err.Code
 			continue
@@ -149,8 +150,10 @@ func (g *Group) Describe() kmsg.DescribeGroupsResponseGroup {
 	}
 	for _, m := range g.order {
 		dm := kmsg.NewDescribeGroupsResponseGroupMember()
-		dm.MemberID, dm.InstanceID = m.id, m.instanceID
-		dm.ClientID, dm.ClientHost = m.clientID, m.clientHost
+		dm.MemberID = m.id
+		dm.InstanceID = m.instanceID
+		dm.ClientID = m.clientID
+		dm.ClientHost = m.clientHost
 		dm.MemberAssignment = m.assignment
 		dm.ProtocolMetadata = []byte{}
 		if g.state == Stable {

@@ -59,7 +59,8 @@ func (e *Env) Follow(topics []metadata.TopicChange, image *metadata.Image) {
 		}
 	}
 	if e.racks == nil || !maps.Equal(racks, e.racks) {
-		e.racks, e.hashes = racks, nil
+		e.racks = racks
+		e.hashes = nil
 		e.changes++
 	}
 	for _, change := range topics {

@@ -30,7 +30,8 @@ func ValidateIDs(groupID, memberID string, instanceID, rackID *string) error {
 func (b *Base[M, T, C]) FencedEpochError(received, memberEpoch int32, detail string) error {
 	relation := "smaller"
 	if received > memberEpoch {
-		relation, detail = "greater", ""
+		relation = "greater"
+		detail = ""
 	}
 	return kafka.Errorf(kerr.FencedMemberEpoch,
 		"The %s group member has a %s member epoch (%d) than the one known by the group coordinator (%d)%s. "+

@@ -160,7 +160,8 @@ func (b *Base[M, T, C]) RecordStateChange(now time.Time, state, reason string) {
 	if state == b.phase {
 		return
 	}
-	b.phase, b.since = state, now
+	b.phase = state
+	b.since = now
 	if state == "Rebalancing" {
 		b.History.Record(now, observed.Rebalance, observed.Client{}, reason)
 	}
@@ -199,7 +200,8 @@ func (b *Base[M, T, C]) Topics() []string {
 // change.
 func (b *Base[M, T, C]) Hash() int64 {
 	if t := b.topics; t.hashed != b.Env.changes+1 {
-		t.hash, t.hashed = b.Env.Hash(b.Topics()), b.Env.changes+1
+		t.hash = b.Env.Hash(b.Topics())
+		t.hashed = b.Env.changes + 1
 	}
 	return b.topics.hash
 }

@@ -76,7 +76,8 @@ func (g *Group) assignorInput(ids []string) *assignorInput {
 		m := g.Members[id]
 		p.members = append(p.members, candidate{text(m.InstanceID), text(m.RackID), g.target(id)})
 		if last == nil || m.Regex != last.Regex || !slices.Equal(m.Topics, last.Topics) {
-			last, topics = m, topics[:0]
+			last = m
+			topics = topics[:0]
 			for _, name := range sortAndDedup(slices.Concat(m.Topics, g.resolved[m.Regex].topics())) {
 				if t, ok := at[name]; ok {
 					topics = append(topics, t)

@@ -86,7 +86,8 @@ func appendPartitions(to []common.Partition, topicID kafka.UUID, indexes []int32
 // Heartbeat handles a heartbeat and fills in resp.
 func (g *Group) Heartbeat(now time.Time, h Heartbeat, resp *kmsg.ConsumerGroupHeartbeatResponse) error {
 	id, joins := h.MemberID, h.MemberEpoch == common.JoinEpoch
-	resp.MemberID, resp.MemberEpoch = &h.MemberID, h.MemberEpoch
+	resp.MemberID = &h.MemberID
+	resp.MemberEpoch = h.MemberEpoch
 	if h.MemberEpoch < 0 {
 		return g.leave(now, h)
 	}
@@ -94,7 +95,8 @@ func (g *Group) Heartbeat(now time.Time, h Heartbeat, resp *kmsg.ConsumerGroupHe
 		return err
 	}
 	m := g.mergedMember(id, h.client, h.InstanceID, h.RackID)
-	m.Assignor, m.Classic = cmp.Or(h.ServerAssignor, m.Assignor), nil
+	m.Assignor = cmp.Or(h.ServerAssignor, m.Assignor)
+	m.Classic = nil
 	if h.RebalanceTimeoutMillis != -1 {
 		m.RebalanceTimeoutMs = h.RebalanceTimeoutMillis
 	}
@@ -200,7 +202,8 @@ func (g *Group) replaceStaticMember(now time.Time, old, id string) {
 	m := g.Members[old]
 	target := g.target(old)
 	c := g.current(old)
-	c.MemberEpoch, c.PreviousMemberEpoch = 0, 0
+	c.MemberEpoch = 0
+	c.PreviousMemberEpoch = 0
 	g.WriteRemoval(old)
 	g.Write(memberType, id, m)
 	g.Write(targetType, id, &common.Target{Partitions: target})
@@ -255,7 +258,8 @@ func (g *Group) update(now time.Time, id string, m *Member) (resubscribed bool) 
 	assignor := g.assignor()
 	event := observed.Rejoined
 	if old == nil {
-		old, event = &Member{}, observed.Joined
+		old = &Member{}
+		event = observed.Joined
 	}
 	g.Write(memberType, id, m)
 	g.dropUnusedRegex(old.Regex)

@@ -38,7 +38,8 @@ func (g *Group) Upgrade(now time.Time, from classic.Roster) error {
 	claim := func(i int, partitions []common.Partition) {
 		for _, p := range partitions {
 			if !taken[p] {
-				taken[p], parts[i] = true, append(parts[i], p)
+				taken[p] = true
+				parts[i] = append(parts[i], p)
 			}
 		}
 	}

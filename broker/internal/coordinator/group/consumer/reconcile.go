@@ -85,11 +85,13 @@ func (g *Group) withoutUnsubscribed(id string, c Current, owned ownedReport) Cur
 	if len(unwanted) == 0 {
 		return c
 	}
-	c.Assigned, c.PreviousMemberEpoch = kept, c.MemberEpoch
+	c.Assigned = kept
+	c.PreviousMemberEpoch = c.MemberEpoch
 	unwanted = append(unwanted, c.Revoking...)
 	if owned.mayOwn(unwanted) {
 		unwanted.sort()
-		c.State, c.Revoking = Unrevoked, unwanted
+		c.State = Unrevoked
+		c.Revoking = unwanted
 	}
 	return c
 }

@@ -83,7 +83,8 @@ func poolsOf(p *assignorInput) []*pool {
 			for i, m := range t.subscribers {
 				pl.shares[i].member = m
 			}
-			bySubscribers[string(key)], pools = pl, append(pools, pl)
+			bySubscribers[string(key)] = pl
+			pools = append(pools, pl)
 		}
 		pl.size += t.partitions
 		for index := range int32(t.partitions) {
@@ -127,9 +128,11 @@ func (pl *pool) balanceQuotas(loads []int) (moved bool) {
 		quota := max(height-baseLoad(s), 0)
 		switch {
 		case isAbove(s) && toAbove > 0:
-			quota, toAbove = quota+1, toAbove-1
+			quota++
+			toAbove--
 		case baseLoad(s) <= height && toOthers > 0:
-			quota, toOthers = quota+1, toOthers-1
+			quota++
+			toOthers--
 		}
 		moved = moved || quota != s.quota
 		loads[s.member] += quota - s.quota
@@ -156,7 +159,8 @@ func (pl *pool) freeExcess(p *assignorInput) {
 			}
 		}
 		all := slices.Concat(near, far)
-		s.has, pl.free = all[:s.quota], append(pl.free, all[s.quota:]...)
+		s.has = all[:s.quota]
+		pl.free = append(pl.free, all[s.quota:]...)
 	}
 }
 

@@ -86,7 +86,8 @@ func (f panicDetector) Write(line []byte) (int, error) {
 }
 
 func (s *Harness) start(entries []entry) {
-	s.Log, s.seen = coordinatortest.NewLog(), len(entries)
+	s.Log = coordinatortest.NewLog()
+	s.seen = len(entries)
 	for chunk := range slices.Chunk(entries, 100) {
 		b := record.NewBuilder(record.NewOptions(0))
 		for _, e := range chunk {

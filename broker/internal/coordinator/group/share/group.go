@@ -172,7 +172,8 @@ func (g *Group) admit(req *kmsg.ShareGroupHeartbeatRequest) error {
 func (g *Group) update(now time.Time, clientID, clientHost string, req *kmsg.ShareGroupHeartbeatRequest) bool {
 	old, event := g.Members[req.MemberID], observed.Rejoined
 	if old == nil {
-		old, event = &member{}, observed.Joined
+		old = &member{}
+		event = observed.Joined
 	}
 	m := &member{RackID: cmp.Or(req.RackID, old.RackID), ClientID: clientID, ClientHost: clientHost, Topics: old.Topics}
 	if req.SubscribedTopicNames != nil {
@@ -229,7 +230,8 @@ func (g *Group) assign(now time.Time) {
 				s.topics = append(s.topics, topic.ID)
 			}
 		}
-		members, byID[id] = append(members, s), s
+		members = append(members, s)
+		byID[id] = s
 	}
 	assign(members, g.Initialized())
 	g.WriteTarget(now, func(id string) *common.Target { return &common.Target{Partitions: byID[id].assigned} },

@@ -140,7 +140,8 @@ func (g *Group) begin(now time.Time, job *Job) *Job {
 // only if none of job's requests to the share coordinator is in flight. It writes no records.
 func (g *Group) Abandon(job *Job) {
 	if g.job == job {
-		g.job, g.busyUntil = nil, time.Time{}
+		g.job = nil
+		g.busyUntil = time.Time{}
 	}
 }
 

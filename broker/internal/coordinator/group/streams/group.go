@@ -78,13 +78,16 @@ func (g *Group) Replay(r common.Record) {
 	case topologyType:
 		t := &topology{inputs: map[string][]string{}, readers: map[string]string{}}
 		if v, ok := r.Value.(*storedTopology); ok {
-			t.Topology, t.description, t.stored = v.Topology, v.Description, true
+			t.Topology = v.Topology
+			t.description = v.Description
+			t.stored = true
 		}
 		for _, s := range t.Subtopologies {
 			t.required = append(t.required, names(s.StateChangelogTopics)...)
 			t.inputs[s.SubtopologyID] = inputs(&s)
 			for _, topic := range t.inputs[s.SubtopologyID] {
-				t.required, t.readers[topic] = append(t.required, topic), s.SubtopologyID
+				t.required = append(t.required, topic)
+				t.readers[topic] = s.SubtopologyID
 			}
 		}
 		t.earlierReaders = map[int32]map[string]string{}
@@ -143,7 +146,8 @@ func (g *Group) layout() *layout {
 // maybeBumpEpoch bumps the group epoch if reason is not empty, or if the topics or the configuration have changed.
 func (g *Group) maybeBumpEpoch(now time.Time, reason string) {
 	config, next := g.Config(), *g.metadata
-	next.MetadataHash, next.ValidatedTopologyEpoch = g.Hash(), noTopologyEpoch
+	next.MetadataHash = g.Hash()
+	next.ValidatedTopologyEpoch = noTopologyEpoch
 	if g.layout().notReady == nil {
 		next.ValidatedTopologyEpoch = g.topology.Epoch
 	}
@@ -201,7 +205,8 @@ func (g *Group) assign(now time.Time) (delayed *Status) {
 		for _, tag := range config.StreamsRackAwareAssignmentTags {
 			w.zones = append(w.zones, m.ClientTags[tag])
 		}
-		workers, gets[id] = append(workers, w), w.assigned
+		workers = append(workers, w)
+		gets[id] = w.assigned
 	}
 	a := assign(workers, g.layout(), config.StreamsNumStandbyReplicas)
 	if budget := g.maxWarmups(); budget > 0 && len(a.workers) > 0 {

@@ -84,7 +84,8 @@ func (g *Group) Heartbeat(
 		return nil, err
 	}
 	if wasEmpty {
-		g.shutdownBy, g.nextDescriptionRequest = "", time.Time{}
+		g.shutdownBy = ""
+		g.nextDescriptionRequest = time.Time{}
 	}
 	if req.ShutdownApplication && g.shutdownBy == "" {
 		g.shutdownBy = id
@@ -140,7 +141,8 @@ func (g *Group) Heartbeat(
 	if !isNew && (g.endpointsMoved || changed && g.Members[id].UserEndpoint != nil) {
 		g.endpointEpoch++
 	}
-	g.endpointsMoved, resp.EndpointInformationEpoch = false, g.endpointEpoch
+	g.endpointsMoved = false
+	resp.EndpointInformationEpoch = g.endpointEpoch
 	if req.EndpointInformationEpoch != g.endpointEpoch {
 		resp.PartitionsByUserEndpoint = g.endpoints(id)
 	}
@@ -299,7 +301,8 @@ func (g *Group) update(now time.Time, clientID, clientHost string, req *request)
 	known := g.Members[req.MemberID]
 	old := cmp.Or(known, &member{})
 	m := *old
-	m.ClientID, m.ClientHost = clientID, clientHost
+	m.ClientID = clientID
+	m.ClientHost = clientHost
 	m.InstanceID = cmp.Or(req.InstanceID, m.InstanceID)
 	m.RackID = cmp.Or(req.RackID, m.RackID)
 	m.ProcessID = *cmp.Or(req.ProcessID, &m.ProcessID)
@@ -307,7 +310,8 @@ func (g *Group) update(now time.Time, clientID, clientHost string, req *request)
 		m.RebalanceTimeoutMs = req.RebalanceTimeoutMillis
 	}
 	if req.MemberEpoch == common.JoinEpoch {
-		m.TopologyEpoch, m.UserEndpoint = req.Topology.Epoch, nil
+		m.TopologyEpoch = req.Topology.Epoch
+		m.UserEndpoint = nil
 	}
 	if e := req.UserEndpoint; e != nil {
 		m.UserEndpoint = &endpoint{e.Host, e.Port}

@@ -123,7 +123,8 @@ func (l *layout) copartition(s *subtopology, c copartition) (notReady *Status) {
 		if t := s.RepartitionSourceTopics[i]; t.NumPartitions > 0 {
 			given = append(given, t.Topic)
 		} else {
-			free, n = append(free, t.Topic), max(n, l.partitionCount(t.Topic))
+			free = append(free, t.Topic)
+			n = max(n, l.partitionCount(t.Topic))
 		}
 	}
 	for i, topic := range given {

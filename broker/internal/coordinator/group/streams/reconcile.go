@@ -75,7 +75,8 @@ func (g *Group) nextAssignment(id string, before *current, has tasks) *current {
 		}
 	}
 	if after.hasUnrevoked(has) {
-		after.State, after.MemberEpoch = unrevoked, before.MemberEpoch
+		after.State = unrevoked
+		after.MemberEpoch = before.MemberEpoch
 		if before.State == unrevoked {
 			// Advance the member epoch by one, because the member has revoked the requested tasks but a new target
 			// assignment requires it to revoke more.
@@ -84,7 +85,8 @@ func (g *Group) nextAssignment(id string, before *current, has tasks) *current {
 		return after
 	}
 
-	after.MemberEpoch, after.PendingRevocation = g.AssignmentEpoch, nil
+	after.MemberEpoch = g.AssignmentEpoch
+	after.PendingRevocation = nil
 	maps.DeleteFunc(after.AssignmentEpochs, func(t task, _ int32) bool { return after.Assigned[t] != active })
 	own := g.claimsOf(id)
 	taken := func(c claim) bool { return g.claims[c] > own[c] }
@@ -98,7 +100,8 @@ func (g *Group) nextAssignment(id string, before *current, has tasks) *current {
 			will == active && taken(claim{task: t, running: true}):
 			after.State = unreleased
 		case will == active:
-			after.Assigned[t], after.AssignmentEpochs[t] = active, g.AssignmentEpoch
+			after.Assigned[t] = active
+			after.AssignmentEpochs[t] = g.AssignmentEpoch
 		default:
 			after.Assigned[t] = will
 		}

@@ -71,7 +71,8 @@ func (p *Partition) Acknowledge(now time.Time, member string, acks []Acknowledge
 	var exhausted int64
 	advance := func(to kafka.Offset) *run {
 		r := run{at, min(to, remaining[0].end), remaining[0].recordState}
-		next, at = append(next, r), r.end
+		next = append(next, r)
+		at = r.end
 		if at == remaining[0].end {
 			remaining = remaining[1:]
 		}
@@ -134,7 +135,8 @@ func ackRanges(acks []Acknowledgement) iter.Seq[ackRange] {
 					if !yield(ackRange{first, at, kind}) {
 						return
 					}
-					first, kind = at, next
+					first = at
+					kind = next
 				}
 			}
 			if !yield(ackRange{first, a.LastOffset + 1, kind}) {
@@ -151,9 +153,11 @@ func (p *Partition) nextState(held recordState, kind int8) recordState {
 	case kind == Accept:
 		f.state = sharestate.Acknowledged
 	case kind == Release && held.count < p.Config.DeliveryCountLimit:
-		f.state, f.deliverySize = sharestate.Available, held.deliverySize
+		f.state = sharestate.Available
+		f.deliverySize = held.deliverySize
 	case kind != Gap && p.Config.HasDeadLetterQueue:
-		f.state, f.rejected = sharestate.Archiving, kind == Reject
+		f.state = sharestate.Archiving
+		f.rejected = kind == Reject
 	}
 	return f
 }

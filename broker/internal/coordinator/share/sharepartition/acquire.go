@@ -147,7 +147,8 @@ func (a *acquisition) take(at, end kafka.Offset, expired bool) bool {
 		} else {
 			a.ranges = sharestate.Append(a.ranges, r.batch())
 		}
-		a.n, at = a.n+r.len(), r.end
+		a.n += r.len()
+		at = r.end
 	}
 }
 
@@ -155,7 +156,8 @@ func (a *acquisition) take(at, end kafka.Offset, expired bool) bool {
 func (p *Partition) skipExpired(r run) {
 	r.recordState = recordState{state: sharestate.Archived, count: r.count}
 	if p.Config.HasDeadLetterQueue && p.Config.Queue.DeadLetterExpired {
-		r.state, r.expired = sharestate.Archiving, true
+		r.state = sharestate.Archiving
+		r.expired = true
 	}
 	p.markChanged(&r.recordState)
 	p.totals.Expired += int64(r.len())

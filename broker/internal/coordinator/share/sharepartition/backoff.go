@@ -63,7 +63,8 @@ func (p *Partition) EndBackoffs(now time.Time) (ended bool) {
 		if r.deadline.After(now) {
 			p.markChanged(&r.recordState)
 		}
-		r.deadline, ended = time.Time{}, true
+		r.deadline = time.Time{}
+		ended = true
 	}
 	return ended
 }

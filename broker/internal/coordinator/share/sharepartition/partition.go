@@ -212,7 +212,8 @@ func (p *Partition) Summary() Summary {
 	for i := range p.runs {
 		r := &p.runs[i]
 		if i == 0 {
-			s.Holder, s.Deliveries = r.holder, r.count
+			s.Holder = r.holder
+			s.Deliveries = r.count
 		}
 		switch {
 		case r.state.IsComplete():
@@ -260,7 +261,8 @@ func (p *Partition) isolate(first, end kafka.Offset) []run {
 
 func (p *Partition) extend(end kafka.Offset, f recordState) {
 	if end > p.end {
-		p.runs, p.end = append(p.runs, run{p.end, end, f}), end
+		p.runs = append(p.runs, run{p.end, end, f})
+		p.end = end
 	}
 }
 
@@ -271,7 +273,8 @@ func (p *Partition) split(at kafka.Offset) int {
 		return i
 	}
 	p.runs = slices.Insert(p.runs, i, p.runs[i])
-	p.runs[i].end, p.runs[i+1].first = at, at
+	p.runs[i].end = at
+	p.runs[i+1].first = at
 	return i + 1
 }
 
@@ -288,7 +291,8 @@ func (p *Partition) markChanged(f *recordState) {
 // advanceStart is the part of compact that advances the start offset. Its cost does not depend on the other runs.
 func (p *Partition) advanceStart() {
 	for len(p.runs) > 0 && p.runs[0].state.IsComplete() {
-		p.start, p.runs = p.runs[0].end, p.runs[1:]
+		p.start = p.runs[0].end
+		p.runs = p.runs[1:]
 	}
 }
 
@@ -296,7 +300,8 @@ func (p *Partition) advanceStart() {
 // state, and counts the unfinished records.
 func (p *Partition) compact() {
 	n := 0
-	p.unfinished, p.locked = 0, 0
+	p.unfinished = 0
+	p.locked = 0
 	for i := range p.runs {
 		r := &p.runs[i]
 		switch {
@@ -329,6 +334,7 @@ func (r *run) merge(next *run) bool {
 		r.count != sharestate.MergedCount && r.recordState != next.recordState {
 		return false
 	}
-	r.end, r.changed = next.end, max(r.changed, next.changed)
+	r.end = next.end
+	r.changed = max(r.changed, next.changed)
 	return true
 }

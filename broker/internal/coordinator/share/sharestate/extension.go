@@ -73,7 +73,8 @@ func (s State) WithTags(tags *kmsg.Tags) State {
 		c := flex.Decoder(payload)
 		decoded.CodeExtension(&c)
 		if c.Err() == nil {
-			s.Totals, s.StateBatches = decoded.Totals, decoded.StateBatches
+			s.Totals = decoded.Totals
+			s.StateBatches = decoded.StateBatches
 		}
 	})
 	return s

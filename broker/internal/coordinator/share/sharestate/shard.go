@@ -193,7 +193,8 @@ func initialize(now time.Time, req Request, old *storedState) []Record {
 	if req.StartOffset < 0 {
 		v.DeliveryCompleteCount = -1
 	} else if req.HasExtension() { // The state is being restored or rewound.
-		v.Totals, v.StateBatches = req.Totals, req.StateBatches
+		v.Totals = req.Totals
+		v.StateBatches = req.StateBatches
 		v.State = v.Below(v.End())
 	}
 	if old != nil {

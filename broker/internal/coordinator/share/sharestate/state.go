@@ -150,7 +150,8 @@ func overlay(start kafka.Offset, a, b []Batch) (all []Batch) {
 		default:
 			next.LastOffset = min(next.LastOffset, b[0].LastOffset)
 		}
-		all, done = Append(all, next), next.LastOffset
+		all = Append(all, next)
+		done = next.LastOffset
 	}
 }
 

@@ -123,11 +123,13 @@ func (s *Shard) KeepPrepared(now time.Time, req Request, timeoutMs int32) Decisi
 		// A timeout could abort a transaction that the application has decided to commit.
 		return reject(kerr.InvalidTxnState)
 	case owner.Epoch < lastEpoch:
-		next.NextID, next.NextEpoch = owner.ID, owner.Epoch+1
+		next.NextID = owner.ID
+		next.NextEpoch = owner.Epoch + 1
 	case req.NewProducerID == nil:
 		return retryLater(ErrNeedsProducerID)
 	default:
-		next.NextID, next.NextEpoch = *req.NewProducerID, 0
+		next.NextID = *req.NewProducerID
+		next.NextEpoch = 0
 	}
 	return Decision{Result: s.write(req.TransactionalID, next), Producer: next.owner(), Kept: &next.Producer}
 }
@@ -270,7 +272,8 @@ func (s *Shard) belongsToOpenTxn(now time.Time, req Request, t *Transaction) boo
 func (s *Shard) fence(now time.Time, id string, t *Transaction) Result {
 	next := t.prepared(now, Abort, V2)
 	if s.featureLevel < int16(V2) {
-		next.Version, next.previousEpoch = V1, kafka.NoProducerEpoch
+		next.Version = V1
+		next.previousEpoch = kafka.NoProducerEpoch
 	}
 	return s.write(id, next)
 }
@@ -287,7 +290,9 @@ func (t *Transaction) prepared(now time.Time, outcome Outcome, version Version) 
 	switch {
 	case t.isKept():
 		// The markers fence the producer that wrote the records. The owner's epoch advances separately.
-		next.Epoch, next.PreviousID, next.previousEpoch = FencingEpoch(t.Epoch), t.NextID, kafka.NoProducerEpoch
+		next.Epoch = FencingEpoch(t.Epoch)
+		next.PreviousID = t.NextID
+		next.previousEpoch = kafka.NoProducerEpoch
 		if version == V2 {
 			next.NextEpoch, next.previousEpoch = FencingEpoch(t.NextEpoch), t.NextEpoch
 		}

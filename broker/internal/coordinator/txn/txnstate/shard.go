@@ -152,7 +152,8 @@ func (s *Shard) MarkersWritten(now time.Time, id string, t *Transaction) Result 
 		next.State = CompleteCommit
 	}
 	next.Producer = t.successor()
-	next.NextID, next.NextEpoch = kafka.NoProducerID, kafka.NoProducerEpoch
+	next.NextID = kafka.NoProducerID
+	next.NextEpoch = kafka.NoProducerEpoch
 	if t.isKept() {
 		// Remember the producer ID of the client that ended the transaction, because it may repeat its EndTxn request.
 		next.PreviousID = t.PreviousID

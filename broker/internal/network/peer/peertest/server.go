@@ -45,7 +45,8 @@ type Server struct {
 
 // Serve starts serving on a listener and returns s. The server stops at the end of the test.
 func (s *Server) Serve(t testing.TB, l net.Listener) *Server {
-	s.t, s.listener = t, l
+	s.t = t
+	s.listener = l
 	s.wg.Go(func() {
 		for {
 			conn, err := l.Accept()
@@ -146,7 +147,8 @@ func (s *Server) APIVersions(version int16) kmsg.Response {
 	resp := kmsg.NewPtrApiVersionsResponse()
 	resp.Version = version
 	if s.MaxVersions > 0 && version > s.MaxVersions {
-		resp.Version, resp.ErrorCode = 0, 35
+		resp.Version = 0
+		resp.ErrorCode = 35
 	}
 	for key := range protocol.MaxKey + 1 {
 		api := kmsg.NewApiVersionsResponseApiKey()

@@ -148,7 +148,8 @@ func (e *Entry) check() error {
 		if b.BaseOffset() < next || b.NextOffset() > e.To {
 			return fmt.Errorf("the batch at offset %d is out of order", b.BaseOffset())
 		}
-		next, size = b.NextOffset(), size+len(b)
+		next = b.NextOffset()
+		size += len(b)
 	}
 	if size != len(e.Batches) {
 		return errors.New("the last batch is incomplete")

@@ -72,7 +72,8 @@ type Summary struct{ terms map[kafka.LeaderEpoch]*term }
 // Add adds an entry, in any order. isStored reports whether the store has the records of a reference.
 func (s *Summary) Add(e *Entry, isStored func(reference record.Batch) bool) {
 	t := s.termOf(e)
-	t.logStart, t.highWatermark = max(t.logStart, e.LogStart), max(t.highWatermark, e.HighWatermark)
+	t.logStart = max(t.logStart, e.LogStart)
+	t.highWatermark = max(t.highWatermark, e.HighWatermark)
 	from, wasLost := max(e.From, e.Epochs[0].StartOffset), false
 	for b := range Batches(e.Batches) {
 		isLost := b.IsReference() && !isStored(b)
@@ -168,7 +169,8 @@ func (s *Summary) Tail(base Base) Tail {
 		tail.HasDiverged = true
 		return tail
 	}
-	tail.LogStart, tail.Start = newest.logStart, max(base.End, newest.logStart)
+	tail.LogStart = newest.logStart
+	tail.Start = max(base.End, newest.logStart)
 	var usable []span
 	for _, t := range s.terms {
 		for _, available := range t.spans {

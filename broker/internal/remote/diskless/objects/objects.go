@@ -107,7 +107,9 @@ func (c *Cache) finish(e *entry) {
 	delete(c.entries, e.id)
 	if e.err == nil {
 		e.addedAt = time.Now()
-		c.entries[e.id], c.queue, c.size = e, append(c.queue, e), c.size+int64(len(e.data))
+		c.entries[e.id] = e
+		c.queue = append(c.queue, e)
+		c.size += int64(len(e.data))
 	}
 	c.mu.Unlock()
 	close(e.loaded)
@@ -222,7 +224,8 @@ func holderOf(image *metadata.Image, self kafka.NodeID, id record.ObjectID) kafk
 			return b.ID
 		}
 		if score := rand.NewPCG(uint64(b.ID), uint64(id.Sequence)).Uint64(); score >= highest {
-			holder, highest = b.ID, score
+			holder = b.ID
+			highest = score
 		}
 	}
 	return holder

@@ -188,7 +188,8 @@ func (p *partition) lock() {
 	p.mu.Lock()
 	if current := p.replica.Log().Generation(); current != p.generation {
 		p.removeLocked(func(*run) bool { return true })
-		p.generation, p.prefetched = current, 0
+		p.generation = current
+		p.prefetched = 0
 	}
 }
 

@@ -112,7 +112,8 @@ func (ch chunk) ranges() (all []byteRange) {
 		if len(all) > 0 {
 			last := &all[len(all)-1]
 			if last.end == i && last.Object == at.Object && last.Position+last.Size == at.Position {
-				last.Size, last.end = last.Size+at.Size, i+1
+				last.Size += at.Size
+				last.end = i + 1
 				continue
 			}
 		}

@@ -182,7 +182,8 @@ func (c *Cache) Open(ctx context.Context, r *replica.Replica, from, to kafka.Off
 		} else if len(ch.batches) == 0 {
 			return nil, 0, storage.ErrLogChanged
 		}
-		size, offset = size+ch.size(), ch.batches[len(ch.batches)-1].NextOffset()
+		size += ch.size()
+		offset = ch.batches[len(ch.batches)-1].NextOffset()
 	}
 	return &reader{ctx: ctx, partition: c.partitionOf(r), from: from, to: to}, size, nil
 }

@@ -79,7 +79,8 @@ func describe(p remotemeta.Partition, s *remotemeta.Segment) segmentDescription 
 		EventTimestampMs: s.CreatedMs, NoTxnIndex: s.NoTxnIndex, Epochs: map[kafka.LeaderEpoch]kafka.Offset{},
 	}
 	d.ID.ID, d.ID.Partition.TopicID = s.ID.String(), p.TopicID.String()
-	d.ID.Partition.Name.Topic, d.ID.Partition.Name.Partition = p.Topic, p.Partition
+	d.ID.Partition.Name.Topic = p.Topic
+	d.ID.Partition.Name.Partition = p.Partition
 	for _, e := range s.Epochs() {
 		d.Epochs[e.Epoch] = e.StartOffset
 	}

@@ -97,7 +97,8 @@ func (e *chunkEncoder) index(size int32) chunkIndex {
 		index.Type, index.StoredSizes = "variable", e.compressor.EncodeAll(encodeSizes(e.sizes), nil)
 		return index
 	}
-	index.StoredSize, index.LastStoredSize = index.ChunkSize+e.key.overhead(), new(int32)
+	index.StoredSize = index.ChunkSize + e.key.overhead()
+	index.LastStoredSize = new(int32)
 	if size > 0 {
 		*index.LastStoredSize = (size-1)%index.ChunkSize + 1 + e.key.overhead()
 	}

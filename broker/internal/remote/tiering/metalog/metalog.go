@@ -270,7 +270,8 @@ func (l *Log) listOffsets(ctx context.Context, timestamp int64) ([]listedOffset,
 	for leader, partitions := range byLeader(topic) {
 		wg.Go(func() {
 			req := kmsg.NewPtrListOffsetsRequest()
-			req.Version, req.ReplicaID = req.MaxVersion(), int32(kafka.NoNode)
+			req.Version = req.MaxVersion()
+			req.ReplicaID = int32(kafka.NoNode)
 			req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: topic.Name}}
 			for _, id := range partitions {
 				req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.ListOffsetsRequestTopicPartition{
@@ -353,7 +354,8 @@ func (l *Log) startFetches(ctx context.Context) (stop func()) {
 		l.mu.Lock()
 		if l.topicID != topic.ID {
 			l.index.Clear()
-			l.topicID, l.next = topic.ID, nil
+			l.topicID = topic.ID
+			l.next = nil
 		}
 		for len(l.next) < topic.NumPartitions() {
 			l.next = append(l.next, position{epoch: kafka.NoLeaderEpoch})
@@ -384,8 +386,12 @@ const (
 // fetch reads the next records of some partitions from their leader, and replays them.
 func (l *Log) fetch(ctx context.Context, topic *metadata.Topic, leader kafka.NodeID, partitions []int32) error {
 	req := kmsg.NewPtrFetchRequest()
-	req.Version, req.ReplicaID, req.SessionEpoch = req.MaxVersion(), int32(kafka.NoNode), -1
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(fetchMaxWait.Milliseconds()), 1, fetchMaxBytes
+	req.Version = req.MaxVersion()
+	req.ReplicaID = int32(kafka.NoNode)
+	req.SessionEpoch = -1
+	req.MaxWaitMillis = int32(fetchMaxWait.Milliseconds())
+	req.MinBytes = 1
+	req.MaxBytes = fetchMaxBytes
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: topic.Name, TopicID: topic.ID}}
 	l.mu.RLock()
 	for _, id := range partitions {
@@ -404,8 +410,10 @@ func (l *Log) fetch(ctx context.Context, topic *metadata.Topic, leader kafka.Nod
 // request returns the part of a Fetch request that reads a partition from the position.
 func (at position) request(partition int32) kmsg.FetchRequestTopicPartition {
 	p := kmsg.NewFetchRequestTopicPartition()
-	p.Partition, p.PartitionMaxBytes = partition, fetchMaxBytes
-	p.FetchOffset, p.LastFetchedEpoch = int64(at.offset), int32(at.epoch)
+	p.Partition = partition
+	p.PartitionMaxBytes = fetchMaxBytes
+	p.FetchOffset = int64(at.offset)
+	p.LastFetchedEpoch = int32(at.epoch)
 	return p
 }
 

@@ -145,7 +145,8 @@ func (l *Log) loadSnapshot() {
 			"file", l.opts.SnapshotPath, "error", err)
 		return
 	}
-	l.topicID, l.next = header.topicID, header.next
+	l.topicID = header.topicID
+	l.next = header.next
 }
 
 func readSnapshot(r io.Reader, index *remotemeta.Index) (header snapshotHeader, err error) {

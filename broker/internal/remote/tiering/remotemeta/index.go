@@ -79,7 +79,8 @@ func (l *segmentList) update(r *Record) bool {
 		return true
 	}
 	s := *l.segments[i]
-	s.State, s.UpdatedMs = r.Segment.State, r.Segment.UpdatedMs
+	s.State = r.Segment.State
+	s.UpdatedMs = r.Segment.UpdatedMs
 	if custom := r.Segment.Extras().Custom; custom != nil {
 		extra := s.Extras()
 		extra.Custom = custom

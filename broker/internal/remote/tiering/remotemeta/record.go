@@ -124,7 +124,8 @@ func (s *Segment) code(c *flex.Codec, extra *Extra) {
 	if !c.Decoding() || c.Err() != nil {
 		return
 	}
-	s.End, s.UpdatedMs = kafka.Offset(last+1), s.CreatedMs
+	s.End = kafka.Offset(last + 1)
+	s.UpdatedMs = s.CreatedMs
 	if s.Start < 0 || s.End <= s.Start || s.Size < 0 || len(epochs) == 0 {
 		c.Fail(fmt.Errorf("invalid segment: offsets %d to %d, %d bytes, %d leader epochs",
 			s.Start, last, s.Size, len(epochs)))

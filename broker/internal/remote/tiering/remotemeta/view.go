@@ -96,7 +96,8 @@ func (v *View) overlay(added Piece) (tail []Piece) {
 	for n > 0 && v.Pieces[n-1].To > added.From {
 		n--
 	}
-	tail, v.Pieces = slices.Clone(v.Pieces[n:]), v.Pieces[:n]
+	tail = slices.Clone(v.Pieces[n:])
+	v.Pieces = v.Pieces[:n]
 	for _, old := range tail {
 		if comparePrecedence(old.Segment, added.Segment) > 0 {
 			v.extend(added.Segment, added.From, min(added.To, old.From))

@@ -149,7 +149,8 @@ func (e *entry) moveTo(to *lru, cost int64) {
 		e.list.entries.Remove(e.element)
 		e.list.bytes.add(e.reader, -e.cost)
 	}
-	e.list, e.cost = to, cost
+	e.list = to
+	e.cost = cost
 	if to != nil {
 		e.element = to.entries.PushBack(e)
 		to.bytes.add(e.reader, cost)
@@ -281,7 +282,10 @@ func (c *Cache) startLocked(k key, load loader, onLoadedLocked func(*entry)) *en
 		value, size, err := load(c.ctx)
 		c.mu.Lock()
 		waiters := e.waiters
-		e.value, e.err, e.waiters, e.loadedAt = value, err, nil, time.Now()
+		e.value = value
+		e.err = err
+		e.waiters = nil
+		e.loadedAt = time.Now()
 		if e.list == &c.unread && err == nil {
 			e.moveTo(&c.unread, max(size, minCost))
 		} else {

@@ -191,7 +191,8 @@ func (c *Cache) chunk(l *Log, at position) (*chunk, error) {
 	e.moveTo(&c.disk, e.cost)
 	if ch.run == 0 {
 		if before := c.chunkBeforeLocked(l, at); before != nil {
-			ch.run, ch.backlog = before.run, before.backlog
+			ch.run = before.run
+			ch.backlog = before.backlog
 		}
 		ch.run++
 		c.readAheadLocked(l, at, ch.run, ch.backlog.Update(int64(l.HighWatermark-ch.start)))
@@ -260,7 +261,8 @@ func (c *Cache) startChunkLocked(p remotemeta.Partition, at position, reader str
 		err = c.downloads.Do(ctx, func() error {
 			ch, err := c.download(ctx, p, at, isUrgent)
 			if err == nil {
-				value, size = ch, ch.records.Size()
+				value = ch
+				size = ch.records.Size()
 			}
 			return err
 		})
