@@ -153,8 +153,10 @@ func (a *Adoption) collectTopics(ctx context.Context, found *logdirs.Contents) e
 	sorts.SortFunc(strays, func(x, y storage.Content) int { return cmp.Compare(y.LogEndOffset, x.LogEndOffset) })
 	for _, c := range strays {
 		other := byName[c.Partition.Topic]
-		if c.TopicID.IsZero() || c.LogEndOffset == 0 || c.NameIsTruncated() ||
-			other != nil && (other.TopicID != c.TopicID || other.hasPartition(c.Partition.Partition)) {
+		hasConflict := func() bool {
+			return other != nil && (other.TopicID != c.TopicID || other.hasPartition(c.Partition.Partition))
+		}
+		if c.TopicID.IsZero() || c.LogEndOffset == 0 || c.NameIsTruncated() || hasConflict() {
 			a.LeftOut = append(a.LeftOut, c.Path)
 		} else if err := a.topicFor(byName, c).add(c); err != nil {
 			return err

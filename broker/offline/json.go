@@ -104,7 +104,8 @@ func writeJSON(b *bytes.Buffer, v reflect.Value) {
 		first := true
 		for i := range v.NumField() {
 			f := v.Type().Field(i)
-			if !f.IsExported() || first && f.Name == "Version" && strings.HasSuffix(v.Type().Name(), "Record") {
+			isRecordVersion := first && f.Name == "Version" && strings.HasSuffix(v.Type().Name(), "Record")
+			if !f.IsExported() || isRecordVersion {
 				// Omit unexported fields and the metadata record's Version field, which the output shows separately.
 				continue
 			}

@@ -142,7 +142,9 @@ func (v *verifier) logEnd(f *partitionDir, s *segmentFiles, report func(*Finding
 	damaged := false
 	w := walker{window: win, next: s.base, position: v.lastIndexedPosition(f, s, win), report: func(finding *Finding) {
 		finding.Partition = f.tp.String()
-		damaged = damaged || finding.Code != codeZeros.Name && finding.Code != codeBatchTorn.Name
+		if finding.Code != codeZeros.Name && finding.Code != codeBatchTorn.Name {
+			damaged = true
+		}
 		report(finding.withTailSeverity(!f.dir.clean))
 	}}
 	err = w.walk(context.Background(), func(b *batch) error {
@@ -200,7 +202,8 @@ func (v *verifier) lastIndexedPosition(f *partitionDir, s *segmentFiles, log *wi
 			return 0
 		}
 		p, err := record.Peek(head)
-		if errors.Is(err, io.ErrUnexpectedEOF) || err == nil && int64(p.Size) > log.size-e.Position {
+		exceedsFile := err == nil && int64(p.Size) > log.size-e.Position
+		if errors.Is(err, io.ErrUnexpectedEOF) || exceedsFile {
 			continue
 		}
 		if err != nil || p.Magic != record.Magic || record.Batch(head).LastOffset() != e.Offset {

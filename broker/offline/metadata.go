@@ -93,7 +93,9 @@ func (m *metadataReader) loadSnapshot(ctx context.Context, path string, s metada
 			if err != nil {
 				return bad(b, "%s", errorReason(err))
 			}
-			header = header || b.position == 0 && kind == record.ControlSnapshotHeader.String()
+			if b.position == 0 && kind == record.ControlSnapshotHeader.String() {
+				header = true
+			}
 			footer = kind == record.ControlSnapshotFooter.String()
 		}
 		return nil
@@ -121,7 +123,9 @@ func (m *metadataReader) walk(
 	win.onRead = m.onRead
 	broken := false
 	w := walker{window: win, next: from, report: func(f *Finding) {
-		broken = broken || f.Code != codeZeros.Name && f.Code != codeBatchTorn.Name
+		if f.Code != codeZeros.Name && f.Code != codeBatchTorn.Name {
+			broken = true
+		}
 		m.report(f)
 	}}
 	return w.walk(ctx, func(b *batch) error {

@@ -115,7 +115,8 @@ func headerOf(b *batch) *Batch {
 	e.BaseTimestamp = v2.BaseTimestamp()
 	e.MaxTimestamp = v2.MaxTimestamp()
 	if b.isReference() {
-		e.Compression, e.Reference = "unknown", referenceOf(b.data)
+		e.Compression = "unknown"
+		e.Reference = referenceOf(b.data)
 	}
 	if horizon, ok := v2.DeleteHorizon(); ok {
 		e.DeleteHorizonMs = &horizon

@@ -322,7 +322,8 @@ func (s *segmentRepairer) read(ctx context.Context, fsys vfs.FS) error {
 // node would truncate at startup anyway.
 func (s *segmentRepairer) finish(w *walker, problem *Finding) error {
 	zeros, err := w.isZeroFrom(s.end)
-	if torn := zeros || problem != nil && problem.Code == codeBatchTorn.Name; !s.torn || !torn {
+	hasTornBatch := problem != nil && problem.Code == codeBatchTorn.Name
+	if torn := zeros || hasTornBatch; !s.torn || !torn {
 		s.TruncatedBytes += w.size - s.end
 	}
 	s.end = w.size
@@ -360,7 +361,8 @@ func (s *segmentRepairer) addBatch(b *batch) bool {
 			return false
 		}
 		s.keep(b.position, b.end())
-		s.next, s.end = b.Offset+1, b.end()
+		s.next = b.Offset + 1
+		s.end = b.end()
 		if b.Magic == record.Magic {
 			s.advancePast(b.v2(), b.end())
 		}

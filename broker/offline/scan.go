@@ -45,7 +45,8 @@ func (d *logDir) offset(file string, tp kafka.TopicPartition) (kafka.Offset, boo
 	offset, ok := kafka.Offset(0), false
 	for _, e := range d.offsets[file] {
 		if e.Partition == tp {
-			offset, ok = e.Offset, true // If a partition is listed twice, the last entry takes precedence.
+			offset = e.Offset // If a partition is listed twice, the last entry takes precedence.
+			ok = true
 		}
 	}
 	return offset, ok

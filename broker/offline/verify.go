@@ -90,8 +90,10 @@ func (v *verifier) verify(ctx context.Context, dirs []string) (*Summary, error) 
 	}
 	v.checkPartitionDirs()
 	err := v.verifyPartitions(ctx)
-	v.summary.Segments, v.summary.Batches = v.segments.Load(), v.batches.Load()
-	v.summary.Records, v.summary.Bytes = v.records.Load(), v.bytes.Load()
+	v.summary.Segments = v.segments.Load()
+	v.summary.Batches = v.batches.Load()
+	v.summary.Records = v.records.Load()
+	v.summary.Bytes = v.bytes.Load()
 	return &v.summary, errors.Join(err, v.err)
 }
 
@@ -289,7 +291,8 @@ func (v *verifier) addProgress(n int64) {
 	bytes := v.bytes.Add(n)
 	if v.progress != nil {
 		p := v.total
-		p.Bytes, p.Partitions = bytes, int(v.done.Load())
+		p.Bytes = bytes
+		p.Partitions = int(v.done.Load())
 		v.progress(p)
 	}
 }

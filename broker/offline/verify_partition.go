@@ -121,7 +121,10 @@ func (c *partitionCheck) run(ctx context.Context) error {
 // needsRecovery reports whether the files of the i-th segment may be stale or torn because of an unclean shutdown or an
 // interrupted compaction. The node recovers such a segment at startup.
 func (c *partitionCheck) needsRecovery(i int) bool {
-	return c.unfinished || !c.dir.clean && (i+1 == len(c.segments) || c.segments[i+1].base >= c.recoveryPoint)
+	if c.unfinished {
+		return true
+	}
+	return !c.dir.clean && (i+1 == len(c.segments) || c.segments[i+1].base >= c.recoveryPoint)
 }
 
 func (c *partitionCheck) readEpochs() {

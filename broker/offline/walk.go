@@ -58,7 +58,8 @@ func (w *window) bytesAt(position int64, n int) ([]byte, error) {
 		return w.buf[position-w.start:][:n], nil
 	}
 	want := int(min(int64(max(n, windowBytes)), w.size-position))
-	if cap(w.buf) < want || cap(w.buf) > 4*windowBytes && want <= windowBytes {
+	isOversized := cap(w.buf) > 4*windowBytes && want <= windowBytes
+	if cap(w.buf) < want || isOversized {
 		w.buf = make([]byte, max(want, int(min(windowBytes, w.size))))
 	}
 	w.start = position
@@ -208,7 +209,8 @@ func (w *walker) checksum(b *batch) error {
 		if err != nil {
 			return err
 		}
-		b.data, b.computed = data, crc32.Checksum(data[from:], table)
+		b.data = data
+		b.computed = crc32.Checksum(data[from:], table)
 		return nil
 	}
 	for position := b.position + int64(from); position < b.end(); {

@@ -124,7 +124,8 @@ func (a *assembler) addQuery(q query) {
 	}
 	switch {
 	case d.State == "ERROR":
-		n.IsFailed, n.Problems = true, []string{"failing: " + firstLine(d.Error)}
+		n.IsFailed = true
+		n.Problems = []string{"failing: " + firstLine(d.Error)}
 	case d.State == "PAUSED":
 		n.Problems = []string{"paused"}
 	case d.WaitingFor != "":

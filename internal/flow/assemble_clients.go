@@ -111,7 +111,10 @@ func (a *assembler) addGroup(n *Node, r admin.Reader) {
 		return // The output still comes from the current version, so only its progress matters.
 	}
 	// A group keeps the offsets of topics that it no longer reads. They are ignored if the current topics are known.
-	hasKnownInputs := a.plans[name] != nil || n.Kind == Connector && len(a.connectors[n.Name].listedTopics()) > 0
+	hasKnownInputs := a.plans[name] != nil
+	if !hasKnownInputs && n.Kind == Connector {
+		hasKnownInputs = len(a.connectors[n.Name].listedTopics()) > 0
+	}
 	unattributed := maps.Clone(r.Offsets)
 	for _, topic := range sorts.SortedKeys(r.Topics) {
 		t := a.graph.byID[Topic.ID(topic)]
@@ -168,7 +171,9 @@ func (a *assembler) addPlan(n *Node, p *plan.Plan) {
 
 func (e *Edge) setProgress(r admin.Reader, topic string) {
 	reading := r.Topics[topic]
-	e.Lag, e.LagMs, e.end = reading.Lag, reading.Age.Milliseconds(), reading.End
+	e.Lag = reading.Lag
+	e.LagMs = reading.Age.Milliseconds()
+	e.end = reading.End
 	switch {
 	case reading.IsBehind && r.State == "Empty" && e.Lag == nil:
 		e.Problems = append(e.Problems, "not running, with an unknown lag")
@@ -221,7 +226,8 @@ func (a *assembler) ownerOf(t *Node, w historytag.Writer) *Node {
 	group := w.ClientID // A Go application stores its plan under its own name.
 	if m := streamsClient.FindStringSubmatch(w.ClientID); m != nil {
 		group = m[1]
-		if a.owners[group] != nil || lag.QueryGroup.MatchString(group) && len(a.unknown) == 0 {
+		switch {
+		case a.owners[group] != nil, lag.QueryGroup.MatchString(group) && len(a.unknown) == 0:
 			return a.owners[group]
 		}
 	}

@@ -196,10 +196,15 @@ func (g *gatherer) askServices(ctx context.Context) {
 		workers = 0
 	}
 	usesConnect := workers > 0 || g.topics[kafka.ConnectConfigTopic]
-	if g.isRestricted && g.Connect.IsNamed || !g.isRestricted && usesConnect {
+	mustAskConnect := usesConnect
+	if g.isRestricted {
+		mustAskConnect = g.Connect.IsNamed
+	}
+	if mustAskConnect {
 		ask("connectors", g.readConnectors)
 	}
-	if g.isRestricted && g.SQL.IsNamed || g.usesSQL() {
+	switch {
+	case g.isRestricted && g.SQL.IsNamed, g.usesSQL():
 		ask("SQL queries", g.readQueries)
 	}
 }

@@ -79,7 +79,9 @@ func (g *Graph) impact(
 	for ; len(broken) > 0; broken = broken[1:] {
 		for _, e := range broken[0].out {
 			if n := e.to; !isNamed[n] && (e.Role == Reads || e.Role == Writes) && !isGone(n) {
-				isNamed[n], broken, downstream = true, append(broken, n), append(downstream, n.String())
+				isNamed[n] = true
+				broken = append(broken, n)
+				downstream = append(downstream, n.String())
 			}
 		}
 	}

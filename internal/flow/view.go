@@ -146,8 +146,9 @@ func (s selector) seeds(g *Graph) (seeds []*Node) {
 		switch {
 		case s.isHidden(n) || !strings.Contains(name, term):
 		case n.Kind == Topic && term == "":
-		case isConnected || n.Kind != Group && n.Kind != ShareGroup && n.Kind != Producer:
-			seeds, ranks[n] = append(seeds, n), rank(n, term != "" && name == term)
+		case isConnected, n.Kind != Group && n.Kind != ShareGroup && n.Kind != Producer:
+			seeds = append(seeds, n)
+			ranks[n] = rank(n, term != "" && name == term)
 		}
 	}
 	sorts.SortStableFunc(seeds, func(a, b *Node) int { return cmp.Compare(ranks[a], ranks[b]) })
@@ -157,8 +158,10 @@ func (s selector) seeds(g *Graph) (seeds []*Node) {
 // rank returns a lower number for a more relevant node. The parts of pipelines precede plain clients.
 func rank(n *Node, isExactMatch bool) int {
 	isPlain := n.Kind == Topic || n.Kind == Producer || n.Kind == Group || n.Kind == ShareGroup
-	hasProblem := len(n.Problems) > 0 || n.Kind != Topic &&
-		slices.ContainsFunc(slices.Concat(n.in, n.out), func(e *Edge) bool { return len(e.Problems) > 0 })
+	hasProblem := len(n.Problems) > 0
+	if !hasProblem && n.Kind != Topic {
+		hasProblem = slices.ContainsFunc(slices.Concat(n.in, n.out), func(e *Edge) bool { return len(e.Problems) > 0 })
+	}
 	return slices.Index([]bool{isExactMatch, n.IsFailed, hasProblem && !isPlain, hasProblem, !isPlain, true}, true)
 }
 

@@ -94,6 +94,10 @@ func (c *Cluster) Plan(ctx context.Context, m *Manifest, opts Options) (*Plan, e
 func (c *Cluster) readFor(ctx context.Context, m *Manifest, opts Options) (*state, error) {
 	have := new(state)
 	prunes := func(kind Kind) bool { return slices.Contains(opts.Prune, kind) }
+	prunesSchemas := m.Schemas != nil && prunes(Schemas)
+	prunesConnectors := m.Connectors != nil && prunes(Connectors)
+	prunesSQL := m.SQL != nil && prunes(SQL)
+	mustProtectSkippedSQL := len(m.skippedSQL) > 0 && (prunes(Topics) || prunes(Schemas))
 	for _, step := range []struct {
 		needed bool
 		read   func(context.Context, *state) error
@@ -108,16 +112,15 @@ func (c *Cluster) readFor(ctx context.Context, m *Manifest, opts Options) (*stat
 		{m.Mirrors != nil, func(ctx context.Context, s *state) error { return c.compareSources(ctx, s, m.Mirrors) }},
 		{m.Quotas != nil, c.readQuotas},
 		{
-			len(m.Schemas) > 0 || m.Schemas != nil && prunes(Schemas),
+			len(m.Schemas) > 0 || prunesSchemas,
 			func(ctx context.Context, s *state) error { return c.readSchemas(ctx, s, m.Schemas) },
 		},
 		{
-			len(m.Connectors) > 0 || m.Connectors != nil && prunes(Connectors),
+			len(m.Connectors) > 0 || prunesConnectors,
 			func(ctx context.Context, s *state) error { return c.readConnectors(ctx, s, m.Connectors) },
 		},
 		{
-			len(m.SQL) > 0 || m.SQL != nil && prunes(SQL) ||
-				len(m.skippedSQL) > 0 && (prunes(Topics) || prunes(Schemas)),
+			len(m.SQL) > 0 || prunesSQL || mustProtectSkippedSQL,
 			c.readSQL,
 		},
 	} {
@@ -192,7 +195,8 @@ func (c *Cluster) Export(ctx context.Context, sections []Kind) (*Manifest, []str
 		{SQL, c.readSQLDefinitions, e.sql},
 	} {
 		// A request to an unused SQL service would start its process.
-		if !selected(section.kind) || section.kind == SQL && len(sections) == 0 && !have.hasSQL() {
+		isUnusedSQL := section.kind == SQL && len(sections) == 0 && !have.hasSQL()
+		if !selected(section.kind) || isUnusedSQL {
 			continue
 		}
 		if storage := have.storageOf(section.kind); storage.isReadOnly {
@@ -251,5 +255,6 @@ func (r rejection) Unwrap() error { return r.error }
 // about the change.
 func isRejection(err error) bool {
 	code, hasCode := errors.AsType[*kerr.Error](err)
-	return errors.As(err, new(rejection)) || errors.Is(err, admin.ErrInvalidRequest) || hasCode && !code.Retriable
+	isPermanent := hasCode && !code.Retriable
+	return errors.As(err, new(rejection)) || errors.Is(err, admin.ErrInvalidRequest) || isPermanent
 }

@@ -316,9 +316,10 @@ func (s *schemaDiffer) findVersion(node *schemaNode, preferred int) error {
 func (s *schemaDiffer) register(entry *Schema, node *schemaNode) {
 	isNew := len(s.differ.have.subjects[entry.Subject]) == 0
 	isFirst := isNew && s.entries[entry.Subject][0] == entry
+	isUnchanged := !s.changed[entry.Subject] && !s.changed[""]
 	op := registerSchema{
 		schemaNode: node,
-		checkable: (isFirst || !s.changed[entry.Subject] && !s.changed[""]) &&
+		checkable: (isFirst || isUnchanged) &&
 			!slices.ContainsFunc(node.targets, func(target *schemaNode) bool { return target.version == 0 }),
 		// An exported history may date from a time when the subject had a more lenient level.
 		force: isNew && !isFirst && entry.Version != 0,

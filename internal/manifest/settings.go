@@ -109,7 +109,7 @@ func ownSettings(listing admin.ConfigListing, source kmsg.ConfigSource) settings
 	for _, e := range listing.Entries {
 		switch kind := listing.Resource.Type; {
 		case e.SourceCode != source:
-		case e.Value == nil || kind == brokerType && !config.IsPublic(kind, e.Key):
+		case e.Value == nil, kind == brokerType && !config.IsPublic(kind, e.Key):
 			s.hidden = append(s.hidden, e.Key)
 		default:
 			s.values[e.Key] = config.Canonical(kind, e.Key, *e.Value)
@@ -226,7 +226,9 @@ func (d *differ) settings(kind Kind, want Settings, have map[string]string) (det
 // position returns the position of the first setting.
 func (s Settings) position() (first Position) {
 	for _, key := range sorts.SortedKeys(s) {
-		if at := s[key].at; first == (Position{}) || at.File == first.File && at.Line < first.Line {
+		at := s[key].at
+		isEarlier := at.File == first.File && at.Line < first.Line
+		if first == (Position{}) || isEarlier {
 			first = at
 		}
 	}

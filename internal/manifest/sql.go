@@ -162,7 +162,8 @@ func parseDefinitionRow(row []string) (e existingDefinition, err error) {
 	if err != nil {
 		return e, err
 	}
-	e.state, e.topics = api.QueryState(row[query]), strings.Split(row[topics], ",")
+	e.state = api.QueryState(row[query])
+	e.topics = strings.Split(row[topics], ",")
 	return e, json.Unmarshal([]byte(row[properties]), &e.properties)
 }
 

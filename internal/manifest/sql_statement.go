@@ -168,10 +168,12 @@ func sqlError(message, hint string) error {
 func newDefinition(text string, tree syntax.Statement) (*definition, error) {
 	d := &definition{text: text, tree: tree}
 	source := func(kind syntax.SourceKind, name syntax.Ident, orReplace, ifNotExists *bool) {
-		d.sqlName, d.kind = sqlName{sourceNamespace, name.Name}, strings.ToLower(string(kind))
+		d.sqlName = sqlName{sourceNamespace, name.Name}
+		d.kind = strings.ToLower(string(kind))
 		switch {
 		case *ifNotExists:
-			*orReplace, *ifNotExists = true, false
+			*orReplace = true
+			*ifNotExists = false
 			d.replacement = syntax.EscapeVariables(syntax.Format(tree))
 		case *orReplace:
 			d.replacement = text

@@ -81,7 +81,8 @@ func (c *Cluster) readTopics(ctx context.Context, s *state, declared []Topic) er
 	var resources []admin.ConfigResource
 	for _, layout := range layouts {
 		s.topics[layout.Topic] = &topicState{TopicLayout: layout}
-		if names[layout.Topic] || declared == nil && !s.isInternal(layout.Topic) {
+		switch {
+		case names[layout.Topic], declared == nil && !s.isInternal(layout.Topic):
 			resources = append(resources, admin.ConfigResource{Type: topicType, Name: layout.Topic})
 		}
 	}

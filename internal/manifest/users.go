@@ -274,7 +274,9 @@ type variableNames map[string]string
 // variables, because they would otherwise share a secret.
 func (v variableNames) assign(prefix, owner string) string {
 	base := prefix + strings.Map(func(r rune) rune {
-		if 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' {
+		isLetter := 'A' <= r && r <= 'Z'
+		isDigit := '0' <= r && r <= '9'
+		if isLetter || isDigit {
 			return r
 		}
 		return '_'

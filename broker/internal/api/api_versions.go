@@ -119,7 +119,10 @@ func keyOf(api *API) kmsg.ApiVersionsResponseApiKey {
 func isValidSoftwareName(s string) bool {
 	for i := range len(s) {
 		c := s[i]
-		alphanumeric := c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9'
+		isLower := c >= 'a' && c <= 'z'
+		isUpper := c >= 'A' && c <= 'Z'
+		isDigit := c >= '0' && c <= '9'
+		alphanumeric := isLower || isUpper || isDigit
 		inner := (c == '.' || c == '-') && i > 0 && i < len(s)-1
 		if !alphanumeric && !inner {
 			return false

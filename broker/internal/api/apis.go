@@ -258,7 +258,8 @@ func Table(h Handlers) []API {
 			Handle:    request.Adapt(forwarded.Envelope),
 		},
 	}
-	versions.table, forwarded.table = table, table
+	versions.table = table
+	forwarded.table = table
 	return table
 }
 

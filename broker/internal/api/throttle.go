@@ -48,11 +48,15 @@ func (a *API) isExemptFromQuotas(rc *request.Context) bool {
 		return false
 	}
 	const batchedSince = 4 // From this version on, only brokers send AddPartitionsToTxn (KIP-890).
-	interNode := a.Access == kmsg.ACLOperationClusterAction ||
-		a.Key == kmsg.AddPartitionsToTxn && rc.Version >= batchedSince
-	return a.Quota == NoQuota || rc.IsFromBroker || a.Listeners == Controller || interNode && rc.Rejected == nil ||
-		rc.IsHandshake && rc.Principal == request.Anonymous ||
-		(a.Key == kmsg.ApiVersions || a.Key == kmsg.ListOffsets) && isFromFollower(rc)
+	isBatchedAddPartitions := a.Key == kmsg.AddPartitionsToTxn && rc.Version >= batchedSince
+	interNode := a.Access == kmsg.ACLOperationClusterAction || isBatchedAddPartitions
+	switch {
+	case a.Quota == NoQuota, rc.IsFromBroker, a.Listeners == Controller,
+		interNode && rc.Rejected == nil,
+		rc.IsHandshake && rc.Principal == request.Anonymous:
+		return true
+	}
+	return (a.Key == kmsg.ApiVersions || a.Key == kmsg.ListOffsets) && isFromFollower(rc)
 }
 
 // isFromFollower reports whether a request is one of those that another broker sends between its fetches.

@@ -271,7 +271,8 @@ func (m *Manager) Snapshot() Snapshot {
 		}
 	}
 	if f := m.options.Forwarder; f != nil {
-		s.Forwarded, s.Lost = f.forwarded.Load(), f.lost.Load()
+		s.Forwarded = f.forwarded.Load()
+		s.Lost = f.lost.Load()
 	}
 	return s
 }

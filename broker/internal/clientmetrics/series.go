@@ -94,7 +94,8 @@ func newSeries(m *otlp.Metric, point *otlp.NumberDataPoint, resource []*common.K
 
 func sanitizeName(name string) string {
 	return strings.Map(func(r rune) rune {
-		if r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' {
+		switch {
+		case r >= 'a' && r <= 'z', r >= 'A' && r <= 'Z', r >= '0' && r <= '9':
 			return r
 		}
 		return '_'

@@ -87,7 +87,8 @@ func (p *partition[S, R]) append(now time.Time, r Result[R], w waiter) {
 		p.complete(now, w, err)
 		return
 	}
-	if transactional || atomic && !p.hasRoomFor(size) {
+	switch {
+	case transactional, atomic && !p.hasRoomFor(size):
 		if err := p.flush(now); err != nil {
 			p.complete(now, w, err)
 			return

@@ -85,7 +85,8 @@ func (x *index) openLocked(log *storage.Log) (err error) {
 		}
 		x.schedule, err = schedule.Open(x.store)
 		// Compaction may have removed tombstones that the index has lost in a crash.
-		x.mustRebuild = x.mustRebuild || err != nil || 0 < x.schedule.Next && x.schedule.Next < log.FirstDirtyOffset()
+		mayLackTombstones := func() bool { return 0 < x.schedule.Next && x.schedule.Next < log.FirstDirtyOffset() }
+		x.mustRebuild = x.mustRebuild || err != nil || mayLackTombstones()
 	}
 	if x.mustRebuild || !x.matches(log) {
 		x.service.opts.Logger.Info("Rebuilding the index of a delay topic from its log", "partition", x.name.String())
@@ -116,8 +117,13 @@ func (x *index) matches(log *storage.Log) bool {
 func (x *index) mayReadTier(log *storage.Log) bool {
 	_, epoch, isLeader := x.replica.Leadership()
 	retentionMs := log.Config().DeleteRetentionMs
-	return !x.emptyAt.IsZero() && (isLeader && epoch == x.emptyIn ||
-		retentionMs >= minFollowerRetention.Milliseconds() && time.Since(x.emptyAt).Milliseconds() < retentionMs/2)
+	if x.emptyAt.IsZero() {
+		return false
+	}
+	if isLeader && epoch == x.emptyIn {
+		return true
+	}
+	return retentionMs >= minFollowerRetention.Milliseconds() && time.Since(x.emptyAt).Milliseconds() < retentionMs/2
 }
 
 // advance applies some of the records below the last stable offset, and reports whether it has made progress.
@@ -190,14 +196,16 @@ func (x *index) readLocked(log *storage.Log, generation storage.Generation, end 
 func (x *index) applyLocked(data []byte, aborted []producerstate.AbortedTxn) (next kafka.Offset, _ error) {
 	size := 0
 	for b, err := range record.Batches(data) {
-		if size >= commitBytes || next > 0 && errors.Is(err, io.ErrUnexpectedEOF) {
+		isPartialTail := next > 0 && errors.Is(err, io.ErrUnexpectedEOF)
+		if size >= commitBytes || isPartialTail {
 			break
 		}
 		if err != nil {
 			return 0, err
 		}
 		next = b.NextOffset()
-		if b.IsControl() || b.IsTransactional() && producerstate.IsAborted(aborted, b.ProducerID(), b.BaseOffset()) {
+		switch {
+		case b.IsControl(), b.IsTransactional() && producerstate.IsAborted(aborted, b.ProducerID(), b.BaseOffset()):
 			continue
 		}
 		n, err := x.schedule.Apply(b)

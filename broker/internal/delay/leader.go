@@ -126,7 +126,8 @@ func (l *leader) beginRound(s *schedule.Schedule, epoch kafka.LeaderEpoch) {
 		l.initial = &schedule.Outbox{OutboxHeader: schedule.OutboxHeader{
 			Partition: l.name.Partition, ProducerID: firstProducer(l.replica.TopicID(), l.name.Partition),
 		}}
-		l.epoch, l.producer = epoch, successor(cmp.Or(s.Outbox, l.initial).ProducerID)
+		l.epoch = epoch
+		l.producer = successor(cmp.Or(s.Outbox, l.initial).ProducerID)
 		atomicptr.Store(&l.sent, nil)
 	}
 	s.Replaced = 0

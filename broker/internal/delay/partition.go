@@ -48,7 +48,9 @@ type partition struct {
 
 func newPartition(ctx context.Context, s *Service, r *replica.Replica) *partition {
 	p := &partition{target: r.Log().Config().Queue.DelayTarget, wake: wakeup.NewSignal()}
-	p.service, p.replica, p.name = s, r, r.TopicPartition()
+	p.service = s
+	p.replica = r
+	p.name = r.TopicPartition()
 	atomicptr.Store(&p.position, &schedule.Position{})
 	p.ctx, p.stop = context.WithCancel(ctx)
 	return p
@@ -171,7 +173,9 @@ func (s *Service) List(ctx context.Context, args delaytag.ListArgs) (page delayt
 		}
 		size := 0
 		for e := range s.From(args.Cursor) {
-			if n := len(page.Records); n > 0 && n == args.Limit || n == maxPageRecords || size >= maxPageBytes {
+			n := len(page.Records)
+			isAtLimit := n > 0 && n == args.Limit
+			if isAtLimit || n == maxPageRecords || size >= maxPageBytes {
 				page.Next = bytes.Clone(e.Cursor)
 				break
 			}

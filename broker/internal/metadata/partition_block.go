@@ -71,9 +71,13 @@ func (b *block) load(i int, p *Partition) {
 		return list
 	}
 	// This repeats the order of nodeLists, because a loop over its pointers makes a scan of all partitions much slower.
-	p.Replicas, p.ISR = next(s.lengths[0]), next(s.lengths[1])
-	p.RemovingReplicas, p.AddingReplicas = next(s.lengths[2]), next(s.lengths[3])
-	p.ELR, p.LastKnownELR, p.FormerISR = next(s.lengths[4]), next(s.lengths[5]), next(s.lengths[6])
+	p.Replicas = next(s.lengths[0])
+	p.ISR = next(s.lengths[1])
+	p.RemovingReplicas = next(s.lengths[2])
+	p.AddingReplicas = next(s.lengths[3])
+	p.ELR = next(s.lengths[4])
+	p.LastKnownELR = next(s.lengths[5])
+	p.FormerISR = next(s.lengths[6])
 }
 
 // clone returns a copy that store may change. b may be nil. The directories rarely change, so the copy shares them, and
@@ -96,7 +100,8 @@ func (b *block) store(i int, p *Partition) error {
 		if len(*list) > math.MaxUint16 {
 			return fmt.Errorf("a list of %d replicas is too long", len(*list))
 		}
-		next.lengths[j], nodes = uint16(len(*list)), append(nodes, *list...)
+		next.lengths[j] = uint16(len(*list))
+		nodes = append(nodes, *list...)
 	}
 	for len(b.slots) <= i {
 		b.slots = append(b.slots, slot{firstNode: int32(len(b.nodes)), firstDirectory: int32(len(b.directories))})

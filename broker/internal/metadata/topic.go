@@ -246,7 +246,10 @@ func (p *Partition) Record(topicID kafka.UUID, id int32, v MetadataVersion) *Par
 
 // Equal reports whether both partitions have the same state.
 func (p *Partition) Equal(q *Partition) bool {
-	return p == q || p != nil && q != nil &&
+	if p == q {
+		return true
+	}
+	return p != nil && q != nil &&
 		p.Leader == q.Leader && p.LeaderEpoch == q.LeaderEpoch && p.PartitionEpoch == q.PartitionEpoch &&
 		p.LeaderRecoveryState == q.LeaderRecoveryState && p.MoveReason == q.MoveReason &&
 		slices.Equal(p.Replicas, q.Replicas) && slices.Equal(p.Directories, q.Directories) &&

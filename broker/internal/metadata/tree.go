@@ -153,7 +153,10 @@ func treeAll[K, V any](t tree[K, V]) iter.Seq2[K, V] {
 }
 
 func walk[K, V any](n *treeNode[K, V], yield func(K, V) bool) bool {
-	return n == nil || walk(n.left, yield) && yield(n.key, n.value) && walk(n.right, yield)
+	if n == nil {
+		return true
+	}
+	return walk(n.left, yield) && yield(n.key, n.value) && walk(n.right, yield)
 }
 
 // treeFrom yields the entries whose keys are not less than start, in order.

@@ -54,7 +54,8 @@ func (e *exposition) begin(which id) { e.beginMetric(&metrics[which]) }
 
 func (e *exposition) beginMetric(m *metric) {
 	e.end()
-	e.name, e.labels = m.Name(), m.Labels()
+	e.name = m.Name()
+	e.labels = m.Labels()
 	e.line = appendHead(e.line[:0], e.name, m)
 	_, _ = e.w.Write(e.line) // The error is ignored here, because flush returns the first write error.
 	for _, a := range m.aliases() {

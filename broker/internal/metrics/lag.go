@@ -221,7 +221,9 @@ func (x *Exporter) findPartitionEnds(ctx context.Context, s *Sources, ends parti
 func (all partitionEnds) readLocal(replicas *replica.Manager) {
 	for tp, t := range all {
 		if r, err := replicas.Replica(tp); err == nil && r.Log().Offline() == nil {
-			t.known, t.highWatermark, t.logStart = true, r.Log().HighWatermark(), r.Log().LogStartOffset()
+			t.known = true
+			t.highWatermark = r.Log().HighWatermark()
+			t.logStart = r.Log().LogStartOffset()
 			t.timestamps = replicas.Timestamps(tp, t.from)
 		}
 	}
@@ -241,7 +243,8 @@ func (all partitionEnds) fetchRemote(ctx context.Context, brokers *peer.Client, 
 	lagging := partitionEnds{}
 	for tp, t := range all {
 		if t.known && t.lowest < int64(t.highWatermark) {
-			t.known, lagging[tp] = false, t
+			t.known = false
+			lagging[tp] = t
 		}
 	}
 	for t, p := range lagging.listOffsets(ctx, brokers, leader, replica.EarliestTimestamp) {

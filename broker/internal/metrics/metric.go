@@ -55,8 +55,11 @@ func (m *metric) Name() string {
 func (m *metric) isMeter() bool {
 	_, keys, _ := m.splitMBean()
 	return slices.ContainsFunc(keys, func(kv [2]string) bool {
-		return kv[0] == "name" &&
-			(strings.HasSuffix(kv[1], "PerSec") || m.kind == counter && strings.HasSuffix(kv[1], "Rate"))
+		if kv[0] != "name" {
+			return false
+		}
+		isRateCounter := m.kind == counter && strings.HasSuffix(kv[1], "Rate")
+		return strings.HasSuffix(kv[1], "PerSec") || isRateCounter
 	})
 }
 

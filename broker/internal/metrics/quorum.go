@@ -27,7 +27,8 @@ func (s *MetadataStats) RecordDelta(delta *metadata.Delta, self kafka.NodeID) {
 		}
 		for _, id := range change.Partitions {
 			after := change.New.Partition(id)
-			if after == nil || after.Leader != self && after.LeaderRecoveryState != metadata.LeaderRecovering {
+			switch {
+			case after == nil, after.Leader != self && after.LeaderRecoveryState != metadata.LeaderRecovering:
 				continue
 			}
 			if before := change.Old.Partition(id); before != nil {

@@ -247,7 +247,8 @@ func (s *Service) Describe(
 			hasTopics = true
 			if selects(topic.Name) {
 				t := status.describe(topic, state, args.Partitions)
-				m.Topics, m.Lag = append(m.Topics, t), m.Lag.Add(t.Lag)
+				m.Topics = append(m.Topics, t)
+				m.Lag = m.Lag.Add(t.Lag)
 			}
 		}
 		if !hasTopics && !m.IsStopped && (m.Sync.SyncedAtMs == 0 || m.Sync.Error != "") {

@@ -98,7 +98,10 @@ func (s *source) askLeaders(probes []*probe, ask func(leader, []*probe)) {
 // selectProbes returns the probes that have not failed and that satisfy the optional condition.
 func selectProbes(probes []*probe, condition func(*probe) bool) []*probe {
 	return slices.DeleteFunc(slices.Clone(probes), func(p *probe) bool {
-		return p.err != nil || condition != nil && !condition(p)
+		if p.err != nil {
+			return true
+		}
+		return condition != nil && !condition(p)
 	})
 }
 
@@ -293,15 +296,19 @@ func readHeader(r *replica.Replica, offset kafka.Offset) (record.Batch, error) {
 		slice = got.Records
 	}
 	defer slice.Release()
-	if errors.Is(err, kerr.OffsetOutOfRange) || err == nil && slice.Size == 0 {
+	isAtEnd := err == nil && slice.Size == 0
+	if errors.Is(err, kerr.OffsetOutOfRange) || isAtEnd {
 		return nil, nil
 	}
 	header := make(record.Batch, min(slice.Size, record.ReferenceSize))
 	if err == nil {
 		_, err = slice.ReadAt(header, 0)
 	}
-	if err == nil && (len(header) < record.HeaderSize || header.IsReference() && len(header) < record.ReferenceSize) {
-		err = kerr.CorruptMessage
+	if err == nil {
+		switch {
+		case len(header) < record.HeaderSize, header.IsReference() && len(header) < record.ReferenceSize:
+			err = kerr.CorruptMessage
+		}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the local offset %d: %w", offset, err)

@@ -58,7 +58,8 @@ func (l *link) storeDurable(ctx context.Context, led []ledPartition) {
 	var details func() metadata.MirrorDetails
 	for _, p := range led {
 		if p.tp.Topic != topic {
-			topic, details = p.tp.Topic, lazyDetails(image, p.tp.Topic)
+			topic = p.tp.Topic
+			details = lazyDetails(image, p.tp.Topic)
 		}
 		next, isUnstored := p.unstored(details)
 		if !isUnstored || image.MirroredTopic(topic).SinceMs != p.sinceMs {

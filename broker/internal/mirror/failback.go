@@ -86,7 +86,9 @@ func (s *Service) Compare(ctx context.Context, args mirrortag.CompareArgs) ([]mi
 		d := differenceOf(image.Topic(name), state, local.SourceIDs[name], found[name])
 		d.Verdict = judge(&d, began)
 		// After a failover has been undone, the leader epochs still look as if the source had taken over.
-		d.IsOriginal = d.IsOriginal || source.topics[name].isReadOnly && !state.State.IsReadOnly()
+		if !d.IsOriginal && source.topics[name].isReadOnly && !state.State.IsReadOnly() {
+			d.IsOriginal = true
+		}
 		if stored != nil && state.Mirror == args.Mirror && state.State == mirrortag.Mirroring {
 			if err := cmp.Or(source.checkCluster(stored), checkOrigin(stored, state)); err != nil {
 				d.Verdict = verdict.Disprove(began, "%s: %v", name, err)
@@ -104,7 +106,13 @@ func (s *Service) Compare(ctx context.Context, args mirrortag.CompareArgs) ([]mi
 func mayFollow(image *metadata.Image, mirror string, matches func(string) bool, name string) bool {
 	state := image.MirroredTopic(name)
 	isFree := !state.State.IsReadOnly() || state.State == mirrortag.Unreadable
-	return image.Topic(name) != nil && (state.Mirror == mirror || isFree && matches(name))
+	if image.Topic(name) == nil {
+		return false
+	}
+	if state.Mirror == mirror {
+		return true
+	}
+	return isFree && matches(name)
 }
 
 func errCannotFollow(mirror, topic string) error {
@@ -156,7 +164,9 @@ func differenceOf(
 				c.Recopy = "the source's topic is another one with the same name"
 			}
 		}
-		d.IsOriginal = d.IsOriginal || c.IsOriginal && !state.State.IsReadOnly()
+		if c.IsOriginal && !state.State.IsReadOnly() {
+			d.IsOriginal = true
+		}
 		d.Recopy = cmp.Or(d.Recopy, c.Recopy)
 		d.Partitions = append(d.Partitions, c.PartitionDifference)
 		d.ExpiredBeforeMs = max(d.ExpiredBeforeMs, c.ExpiredBeforeMs)
@@ -357,7 +367,9 @@ func (s *Service) Resume(ctx context.Context, args mirrortag.ResumeArgs) (none s
 	var rewindsGroups bool
 	for _, d := range args.Topics {
 		topic, state := image.Topic(d.Topic), image.MirroredTopic(d.Topic)
-		rewindsGroups = rewindsGroups || state.RewindsGroups && state.State != mirrortag.Frozen
+		if state.RewindsGroups && state.State != mirrortag.Frozen {
+			rewindsGroups = true
+		}
 		if topic == nil || state.State == mirrortag.Truncating || state.State == mirrortag.Mirroring {
 			continue // The client repeats a call that has taken effect.
 		}
@@ -366,7 +378,9 @@ func (s *Service) Resume(ctx context.Context, args mirrortag.ResumeArgs) (none s
 				"The topic %s has changed since it was compared. Run the command again.", d.Topic)
 		}
 		frozen = append(frozen, d)
-		rewindsGroups = rewindsGroups || state.IsUntouched && d.HasOwnRecords()
+		if !rewindsGroups && state.IsUntouched && d.HasOwnRecords() {
+			rewindsGroups = true
+		}
 	}
 	configs, err := s.configsOfSource(ctx, image, &definition.Spec, frozen)
 	if err != nil {

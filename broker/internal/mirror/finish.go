@@ -69,7 +69,8 @@ func (m *mirror) finish(ctx context.Context, isOverdue bool) (isDone bool, _ err
 	ready := slices.DeleteFunc(slices.Clone(topics), func(topic *metadata.Topic) bool {
 		return slices.ContainsFunc(status.ofTopic(topic), func(p *PartitionStatus) bool { return p.Unreplicated != "" })
 	})
-	if len(ready) == 0 || len(ready) < len(topics) && !isOverdue {
+	awaitsOthers := len(ready) < len(topics) && !isOverdue
+	if len(ready) == 0 || awaitsOthers {
 		return false, nil
 	}
 	changes, ends := planFinish(newReporter(m.name, status), ready)
@@ -143,7 +144,8 @@ type commitIn struct {
 func newReporter(mirror string, status *clusterStatus) *reporter {
 	r := &reporter{clusterStatus: status, commits: map[kafka.ProducerID][]commitIn{}}
 	first, second := &r.stalest[0], &r.stalest[1]
-	first.completeAtMs, second.completeAtMs = math.MaxInt64, math.MaxInt64
+	first.completeAtMs = math.MaxInt64
+	second.completeAtMs = math.MaxInt64
 	for topic, state := range status.image.TopicsOfMirror(mirror) {
 		for id, p := range status.ofTopic(topic) {
 			tp := kafka.TopicPartition{Topic: topic.Name, Partition: int32(id)}
@@ -195,7 +197,8 @@ func (r *reporter) outcome(topic *metadata.Topic) mirrortag.Outcome {
 		return min(len(b.CommittedIn), 1) - min(len(a.CommittedIn), 1)
 	})
 	sorts.Sort(o.UncertainProducers)
-	o.Aborted, o.UncertainProducers = limitList(o.Aborted), limitList(slices.Compact(o.UncertainProducers))
+	o.Aborted = limitList(o.Aborted)
+	o.UncertainProducers = limitList(slices.Compact(o.UncertainProducers))
 	return o
 }
 
@@ -205,7 +208,8 @@ func limitList[T any](list []T) []T { return list[:min(len(list), maxListed)] }
 // to tp. With transaction version 2, such a marker has a higher epoch. With version 1, only the time can tell.
 func (r *reporter) committedIn(tp kafka.TopicPartition, open producerstate.Entry) (partitions []string) {
 	for _, c := range r.commits[open.ProducerID] {
-		isLater := c.Epoch > open.ProducerEpoch || c.Epoch == open.ProducerEpoch && c.AtMs >= open.LastTimestamp
+		isLaterInEpoch := c.Epoch == open.ProducerEpoch && c.AtMs >= open.LastTimestamp
+		isLater := c.Epoch > open.ProducerEpoch || isLaterInEpoch
 		if isLater && c.tp != tp && len(partitions) < maxCommittedIn {
 			partitions = append(partitions, c.tp.String())
 		}

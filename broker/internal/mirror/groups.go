@@ -57,7 +57,8 @@ func (s *Service) LocalGroups(ctx context.Context, args GroupsArgs) (g Groups, e
 		return g, err
 	}
 	g.Consumers, err = s.localConsumers(ctx, args.Topics)
-	if err != nil || len(args.OffsetsOf) == 0 && args.QueuesOutside == "" {
+	needsOffsets := len(args.OffsetsOf) > 0 || args.QueuesOutside != ""
+	if err != nil || !needsOffsets {
 		return g, err
 	}
 	all, err := s.opts.Groups.SaveOffsets(ctx)

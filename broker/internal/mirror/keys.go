@@ -96,7 +96,8 @@ func (p *partition) watchSettings(now time.Time) {
 		w.since = now
 		w.lowestRetention = math.MaxInt64
 	}
-	w.last, w.lowestRetention = now, min(w.lowestRetention, p.deleteRetention())
+	w.last = now
+	w.lowestRetention = min(w.lowestRetention, p.deleteRetention())
 }
 
 // checkHole returns an error unless the log may continue beyond a hole that begins at an offset, and that ends
@@ -140,7 +141,8 @@ func (l *link) startKeyCheck(ctx context.Context, p *partition) {
 		return
 	}
 	w, formerLowest := &p.deletes, p.deletes.lowestRetention
-	w.check, w.lowestRetention = keysRunning, p.deleteRetention()
+	w.check = keysRunning
+	w.lowestRetention = p.deleteRetention()
 	l.goroutines.Go(func() {
 		keys, needed := l.compareKeys(ctx, p)
 		p.mu.Lock()
@@ -306,7 +308,7 @@ func (m *missingKeys) scan(local, source *cursor) error {
 	for {
 		ours, theirs, err := nextPair(local, source)
 		switch {
-		case err != nil || ours == nil && theirs == nil:
+		case err != nil, ours == nil && theirs == nil:
 			return err
 		case theirs != nil:
 			hash := m.hash(theirs)

@@ -75,7 +75,8 @@ func (m *mirror) updatePartitions() (copied []ledPartition) {
 		details := lazyDetails(image, topic.Name)
 		for r, epoch := range m.service.ledReplicas(topic) {
 			p := old[r]
-			if p == nil || state.State == mirrortag.Mirroring && p.sinceMs != state.SinceMs {
+			isOutdated := p != nil && state.State == mirrortag.Mirroring && p.sinceMs != state.SinceMs
+			if p == nil || isOutdated {
 				p = &partition{
 					mirror: m, replica: r, tp: r.TopicPartition(), sinceMs: state.SinceMs,
 					sourceEnd: kafka.UnknownOffset, emptyAt: time.UnixMilli(state.EmptyAtMs),

@@ -186,7 +186,9 @@ func (t *task) begin(c *probe) error {
 	t.sourceEnd = c.sourceEnd
 	t.isCopying = true
 	t.err = nil
-	t.durable.HasBegun = t.durable.HasBegun || c.end == 0 && c.sourceStart == 0
+	if c.end == 0 && c.sourceStart == 0 {
+		t.durable.HasBegun = true
+	}
 	// Only the next batches can show that the halt MissedDeletes has ended.
 	if t.durable.Halt != mirrortag.MissedDeletes || c.end >= c.sourceEnd {
 		t.liftHalt()
@@ -296,7 +298,8 @@ func (p *partition) describe(status *mirrortag.Partition) {
 	p.observe()
 	committed := p.replication.committed
 	status.End = max(status.End, int64(min(committed.end, p.replica.Log().HighWatermark())))
-	status.SourceEnd, status.CompleteAtMs = int64(p.sourceEnd), max(committed.completeAt.UnixMilli(), 0)
+	status.SourceEnd = int64(p.sourceEnd)
+	status.CompleteAtMs = max(committed.completeAt.UnixMilli(), 0)
 	switch {
 	case p.durable.Halt != "":
 		status.Halt = p.durable.Halt

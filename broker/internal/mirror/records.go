@@ -73,7 +73,7 @@ func nextPair(local, source *cursor) (ours, theirs *kgo.Record, err error) {
 func compareFirstShared(local, source *cursor) (content, error) {
 	for {
 		switch ours, theirs, err := nextPair(local, source); {
-		case err != nil || ours == nil && theirs == nil:
+		case err != nil, ours == nil && theirs == nil:
 			return contentUnknown, err
 		case ours == nil || theirs == nil:
 		case ours.Timestamp.Equal(theirs.Timestamp) && ours.ProducerID == theirs.ProducerID &&

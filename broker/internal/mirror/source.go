@@ -193,7 +193,8 @@ func (t *topology) locate(p *probe, sourceID string) *probe {
 	if p.err == nil {
 		topic := t.topics[p.tp.Topic]
 		p.isr = topic.isrs[p.tp.Partition]
-		p.hasDoubt = len(p.isr) == 1 && topic.replicas > 1 || p.route.epoch < 0
+		hasShrunkToLeader := len(p.isr) == 1 && topic.replicas > 1
+		p.hasDoubt = hasShrunkToLeader || p.route.epoch < 0
 	}
 	return p
 }
@@ -254,7 +255,9 @@ func newFetch(maxBytes int) *kmsg.FetchRequest {
 	req.Version = req.MaxVersion()
 	req.ReplicaID = int32(kafka.NoNode)
 	req.SessionEpoch = -1
-	req.MinBytes, req.MaxBytes, req.MaxWaitMillis = 1, int32(maxBytes), int32(fetchWait.Milliseconds())
+	req.MinBytes = 1
+	req.MaxBytes = int32(maxBytes)
+	req.MaxWaitMillis = int32(fetchWait.Milliseconds())
 	return req
 }
 

@@ -33,7 +33,9 @@ func parseRetention(configs []kmsg.DescribeConfigsResponseResourceConfig, now ti
 		values[c.Name] = *cmp.Or(c.Value, new(string))
 	}
 	ms, size := config.RetentionLimits(values)
-	r.maxBytes, r.hasMaxBytes, r.compacts = size, size >= 0, strings.Contains(values["cleanup.policy"], "compact")
+	r.maxBytes = size
+	r.hasMaxBytes = size >= 0
+	r.compacts = strings.Contains(values["cleanup.policy"], "compact")
 	if ms >= 0 {
 		r.expiredBeforeMs = max(now.UnixMilli()-ms, 0)
 	}

@@ -74,7 +74,9 @@ func (s *Service) LocalStatus(ctx context.Context, args StatusArgs) (BrokerStatu
 func (s *Service) localStatus(image *metadata.Image, args StatusArgs) BrokerStatus {
 	status, known := BrokerStatus{Topics: map[string][]PartitionStatus{}}, partitions{}
 	if m := s.mirror(args.Mirror); m != nil {
-		status.Sync, status.Obstacle, known = *m.syncStatus.Load(), m.obstacle.Load(), *m.partitions.Load()
+		status.Sync = *m.syncStatus.Load()
+		status.Obstacle = m.obstacle.Load()
+		known = *m.partitions.Load()
 	}
 	add := func(topic *metadata.Topic, state metadata.MirroredTopic) {
 		details := lazyDetails(image, topic.Name)
@@ -88,7 +90,8 @@ func (s *Service) localStatus(image *metadata.Image, args StatusArgs) BrokerStat
 			p.Skipped = gaps.Offsets
 			p.SkippedAtMs = gaps.AtMs
 			if args.Transactions && !state.IsUntouched {
-				p.Open, p.Commits = r.Log().OpenTransactions(), r.Log().LastCommits()
+				p.Open = r.Log().OpenTransactions()
+				p.Commits = r.Log().LastCommits()
 			}
 			p.ExceedsRetention = args.Transactions && state.State.IsReadOnly() && r.ExceedsRetention(time.Now())
 			status.Topics[topic.Name] = append(status.Topics[topic.Name], p)

@@ -81,8 +81,8 @@ func (m *mirror) needsSync() bool {
 func hasWork(image *metadata.Image, mirror string) bool {
 	for name := range image.MirroredTopicNames() {
 		t := image.MirroredTopic(name)
-		if t.Mirror == mirror && t.State == mirrortag.Mirroring ||
-			image.StateAtDeletion(mirror, name) == mirrortag.Frozen {
+		isCopying := t.Mirror == mirror && t.State == mirrortag.Mirroring
+		if isCopying || image.StateAtDeletion(mirror, name) == mirrortag.Frozen {
 			return true
 		}
 	}
@@ -195,7 +195,8 @@ func (r *round) run(ctx context.Context, status *mirrortag.SyncStatus, awaited f
 	}
 	r.groups = groups
 	r.unselected.Groups = unselected
-	r.isStopped, r.readTime = definition.IsStopped, time.Since(start)
+	r.isStopped = definition.IsStopped
+	r.readTime = time.Since(start)
 	if r.isFull {
 		r.fullProblems = nil
 		clear(r.imported)

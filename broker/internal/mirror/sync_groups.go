@@ -119,7 +119,9 @@ func (r *round) awaitEnds(ctx context.Context, awaited func(string) bool) (isCom
 		for tp, end := range r.ends {
 			if halt := r.status.of(tp).Halt; !r.hasReached(end) && halt != mirrortag.Deleted {
 				isComplete = false
-				mustWait = mustWait || end.err == nil && halt == "" && (awaited == nil || awaited(tp.Topic))
+				if !mustWait && end.err == nil && halt == "" && (awaited == nil || awaited(tp.Topic)) {
+					mustWait = true
+				}
 			}
 		}
 		if !mustWait || time.Since(r.endsAt) > recordsTimeout || pause.For(ctx, pollPolicy.Delay(attempt)) != nil {

@@ -45,8 +45,8 @@ func (s *Service) belongsToOneCluster(name string) bool {
 	worker := c.HTTP.Connect.Topics
 	isCopied := name == kafka.SchemasTopic || name == worker["config"] || name == worker["offset"] ||
 		strings.HasPrefix(name, kafka.SQLPrefix)
-	return !isCopied && kafka.IsControlTopic(name, c.AuditTopic, worker["status"]) ||
-		strings.HasPrefix(name, mirrortag.DrillPrefix)
+	isLocalControlTopic := !isCopied && kafka.IsControlTopic(name, c.AuditTopic, worker["status"])
+	return isLocalControlTopic || strings.HasPrefix(name, mirrortag.DrillPrefix)
 }
 
 // maxPartitions limits what a source can make this cluster create.

@@ -105,7 +105,9 @@ func (w *worker) run(ctx context.Context) {
 // a partition that is gone.
 func (w *worker) replaceTasks(tasks []*task) {
 	old := w.slots
-	w.slots, w.index, w.byName = map[fetcher.Key]*slot{}, fetchIndex[*slot]{}, false
+	w.slots = map[fetcher.Key]*slot{}
+	w.index = fetchIndex[*slot]{}
+	w.byName = false
 	for _, t := range tasks {
 		key := fetcher.Key{TopicID: t.replica.TopicID(), Partition: t.tp.Partition}
 		s := old[key]
@@ -115,7 +117,8 @@ func (w *worker) replaceTasks(tasks []*task) {
 		} else {
 			delete(old, key)
 		}
-		w.slots[key], w.byName = s, w.byName || t.route.topicID.IsZero()
+		w.slots[key] = s
+		w.byName = w.byName || t.route.topicID.IsZero()
 		w.index.put(t.tp, t.route, s)
 	}
 	for key, s := range old {
@@ -132,7 +135,8 @@ func (w *worker) compareDue(ctx context.Context) time.Duration {
 	var probes []*probe
 	for s := range w.failed {
 		if !s.retryAt.After(time.Now()) {
-			due, probes = append(due, s), append(probes, newProbe(s.replica, s.route, s.replica.Log().LogEndOffset()))
+			due = append(due, s)
+			probes = append(probes, newProbe(s.replica, s.route, s.replica.Log().LogEndOffset()))
 		}
 	}
 	if len(due) > 0 {
@@ -204,7 +208,8 @@ func (w *worker) retryLater(s *slot, now time.Time) {
 	delete(w.paused, s)
 	// Round the time, so that the partitions share their requests.
 	delay := retryPolicy.Delay(s.failures)
-	w.failed[s], s.retryAt = struct{}{}, now.Add(delay).Round(delay)
+	w.failed[s] = struct{}{}
+	s.retryAt = now.Add(delay).Round(delay)
 	s.failures++
 	w.link.wake.Notify()
 }
@@ -313,7 +318,9 @@ func (w *worker) failAll(err error) {
 
 func (w *worker) newRequest(next *fetcher.Request, wait time.Duration) *kmsg.FetchRequest {
 	req := newFetch(w.link.limitFetch(w.maxBytes))
-	req.SessionID, req.SessionEpoch, req.MaxWaitMillis = next.SessionID, next.SessionEpoch, int32(wait.Milliseconds())
+	req.SessionID = next.SessionID
+	req.SessionEpoch = next.SessionEpoch
+	req.MaxWaitMillis = int32(wait.Milliseconds())
 	if w.byName {
 		req.Version = lastFetchByName
 	}

@@ -183,7 +183,8 @@ func (c *Conn) readRemainder() error {
 	}
 	// The read also returned the start of the next request. Move those bytes into the connection's read buffer, which
 	// is empty at this point.
-	c.in.start, c.in.end = 0, copy(c.in.bytes[:], f.frame.bytes[f.size:f.n])
+	c.in.start = 0
+	c.in.end = copy(c.in.bytes[:], f.frame.bytes[f.size:f.n])
 	f.n = f.size
 	return nil
 }

@@ -103,7 +103,8 @@ const smallFrame = 2 * initialLargestFrame
 // returns false if no memory is available, and the connection is then woken when memory is released.
 func (m *requestMemory) begin(c *Conn, n int64) bool {
 	return m.reserve(c, n, func() bool {
-		return m.small+m.large < m.max || n < smallFrame && m.small < m.max/8
+		fitsSmallReserve := n < smallFrame && m.small < m.max/8
+		return m.small+m.large < m.max || fitsSmallReserve
 	}, n < smallFrame)
 }
 

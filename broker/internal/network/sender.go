@@ -157,7 +157,8 @@ func (s *sender) stageHeader(r *Request) error {
 			s.stage = stage
 			return nil
 		}
-		s.pieces, size = pieces, int64(pieces.Size())
+		s.pieces = pieces
+		size = int64(pieces.Size())
 	}
 	for i := range r.response.Parts {
 		size += r.response.Parts[i].size()

@@ -65,7 +65,8 @@ const (
 // isPipelined reports whether requests of an API may start while earlier requests are in flight, which requires that
 // the handler does not block. All other requests are handled one at a time, as in Kafka.
 func (c *Conn) isPipelined(key int16) bool {
-	return key == int16(kmsg.Produce) || key == int16(kmsg.Fetch) && !c.server.options.FetchBlocks
+	isNonBlockingFetch := key == int16(kmsg.Fetch) && !c.server.options.FetchBlocks
+	return key == int16(kmsg.Produce) || isNonBlockingFetch
 }
 
 // wake notifies the connection that it may have work, and schedules it if it is idle. It does not block, and may be
@@ -345,7 +346,8 @@ func (c *Conn) teardown() {
 		next := r.next
 		r.next = nil
 		if r.completed {
-			r.next, completed = completed, r
+			r.next = completed
+			completed = r
 		}
 		r = next
 	}

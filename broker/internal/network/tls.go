@@ -101,7 +101,8 @@ func (s *tlsLink) continueHandshake() error {
 	_ = s.records.flush(false)
 	// A client that disconnects without sending anything is a port probe, not a failed handshake.
 	err := s.records.fill()
-	if err == errWouldBlock || err != nil && s.tls == nil { //nolint:errorlint // Links never wrap this error.
+	isPortProbe := err != nil && s.tls == nil
+	if err == errWouldBlock || isPortProbe { //nolint:errorlint // Links never wrap this error.
 		return err
 	}
 	if s.tls == nil {

@@ -278,7 +278,10 @@ func (b *brokerServer) startReplicas(context.Context) error {
 	s.tasks.Go("load reporter", func(ctx context.Context) error {
 		return b.lifecycle.RunLoadReports(ctx, b.replicas.MeasureLoad)
 	})
-	s.metrics.Attach(func(m *metrics.Sources) { m.Logs, m.Replicas = b.logs, b.replicas })
+	s.metrics.Attach(func(m *metrics.Sources) {
+		m.Logs = b.logs
+		m.Replicas = b.replicas
+	})
 	return nil
 }
 
@@ -329,7 +332,10 @@ func (b *brokerServer) startGroupCoordinator() {
 	peers.ClientID = fmt.Sprint("lag-client-", s.nodeID())
 	lagClient := peer.New(peers)
 	s.tasks.OnClose(lagClient.Close)
-	s.metrics.Attach(func(m *metrics.Sources) { m.Groups, m.Brokers = b.groups, lagClient })
+	s.metrics.Attach(func(m *metrics.Sources) {
+		m.Groups = b.groups
+		m.Brokers = lagClient
+	})
 }
 
 func (b *brokerServer) startTransactionCoordinator() {

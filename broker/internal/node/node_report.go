@@ -71,7 +71,8 @@ func (r *nodeReports) Local() *nodetag.Report {
 		l := bound.Listener
 		// Report the address of the socket, because a host name may resolve to a loopback address.
 		if addr, err := netip.ParseAddrPort(bound.Socket.Addr().String()); err == nil {
-			l.Host, l.Port = addr.Addr().String(), int(addr.Port())
+			l.Host = addr.Addr().String()
+			l.Port = int(addr.Port())
 		}
 		clientAuth := b.SSL.ForListener(l.Name, l.SecurityProtocol)["ssl.client.auth"]
 		report.Listeners = append(report.Listeners, nodetag.KafkaListener(l, clientAuth))

@@ -42,7 +42,10 @@ func (n *Node) enableSafeRestart() *restart.CatchUp {
 		catchUp.HasMetadata = n.controller.hasAllACLs
 	}
 	s.tasks.Go("catch-up", catchUp.Run)
-	s.metrics.Attach(func(m *metrics.Sources) { m.StopGate, m.CatchUp = s.stopGate, catchUp })
+	s.metrics.Attach(func(m *metrics.Sources) {
+		m.StopGate = s.stopGate
+		m.CatchUp = catchUp
+	})
 	return catchUp
 }
 

@@ -24,7 +24,9 @@ func (b *brokerServer) enableRouting(h *api.Handlers) {
 	})
 	s.tasks.OnClose(router.Close)
 	b.meta.metadata.Subscribe(router.Follow)
-	h.Topics.Router, h.Records.Router, h.Transactions.Router = router, router, router
+	h.Topics.Router = router
+	h.Records.Router = router
+	h.Transactions.Router = router
 	forwarded := routing.Handlers{
 		kmsg.ListOffsets:          request.Adapt(h.Records.ListOffsets),
 		kmsg.OffsetForLeaderEpoch: request.Adapt(h.Records.OffsetForLeaderEpoch),

@@ -257,7 +257,8 @@ func (s *sharedServer) isService(c *network.Conn) bool {
 		return d.Allowed
 	}
 	own := s.logins.BrokerUser
-	if c.Listener != s.static.Broker.InterBrokerListener || own != "" && c.Principal() != "User:"+own {
+	switch {
+	case c.Listener != s.static.Broker.InterBrokerListener, own != "" && c.Principal() != "User:"+own:
 		return false
 	}
 	if own == "" && s.audit != nil {

@@ -287,7 +287,10 @@ func (s *sharedServer) startAuthorizer(context.Context) error {
 		return nil
 	}
 	s.authorizer = authorizer.New(config.Policy(b.Raw()), s.audit, s.loggers.Logger(loggers.Authorizer))
-	s.metrics.Attach(func(m *metrics.Sources) { m.Authorizer, m.Audit = s.authorizer, s.audit })
+	s.metrics.Attach(func(m *metrics.Sources) {
+		m.Authorizer = s.authorizer
+		m.Audit = s.audit
+	})
 	return nil
 }
 

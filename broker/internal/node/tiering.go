@@ -173,7 +173,8 @@ func (b *brokerServer) mayIgnoreTier(name string) bool {
 func (b *brokerServer) checkNoTier() error {
 	logs := b.logs.Logs()
 	i := slices.IndexFunc(logs, func(l *storage.Log) bool {
-		if l.Damage() != nil || !l.IsTiered() && !hasTier(b.meta.metadata.Image()) {
+		switch {
+		case l.Damage() != nil, !l.IsTiered() && !hasTier(b.meta.metadata.Image()):
 			return false
 		}
 		_, hasReferences := l.FirstReference()

@@ -75,7 +75,8 @@ func (l *ledger) entityOf(q *metadata.ClientQuota) rate.Entity {
 		}
 		*match = rate.Default
 		if part.Name != nil {
-			*name, *match = *part.Name, rate.Exact
+			*name = *part.Name
+			*match = rate.Exact
 		}
 	}
 	if l.kind != Connection || e.UserMatch != rate.Exact {
@@ -186,7 +187,8 @@ func (l *ledger) sweepLocked() {
 // logged.
 func (l *ledger) recordThrottleLocked(a *account, now time.Time, wait time.Duration) bool {
 	if a.waits == nil {
-		a.waits, a.waited = rate.NewRate(throttleWindows), rate.NewRate(throttleWindows)
+		a.waits = rate.NewRate(throttleWindows)
+		a.waited = rate.NewRate(throttleWindows)
 	}
 	a.waits.Record(now, 1)
 	a.waited.Record(now, wait.Milliseconds())

@@ -123,7 +123,10 @@ func (m *Manager) FetchMaxBytes(c rate.Client) int {
 func (m *Manager) RecordFetch(c rate.Client, records, overhead int) (wait time.Duration, withheld bool) {
 	wait = m.charge(Fetch, c, func(a *account, now time.Time) time.Duration {
 		oversize := float64(records) > a.bound*m.ledgers[Fetch].windows.MinPeriod().Seconds()
-		due := a.used.PerSecond(now) == 0 || oversize && a.used.ThrottleTime(now, a.bound) == 0
+		due := a.used.PerSecond(now) == 0
+		if !due && oversize {
+			due = a.used.ThrottleTime(now, a.bound) == 0
+		}
 		wait := a.record(now, int64(records+overhead))
 		withheld = wait > 0 && !due
 		if withheld {

@@ -84,7 +84,8 @@ func (r *Replica) isReferenced(offset kafka.Offset) bool {
 func (r *Replica) resolveMatch(ctx context.Context, found storage.Found, timestamp int64) (storage.Found, error) {
 	from := r.Log().LogStartOffset()
 	if timestamp == MaxTimestamp {
-		timestamp, from = found.Timestamp, 0 // As in Kafka, this record may be below the log start offset.
+		timestamp = found.Timestamp
+		from = 0 // As in Kafka, this record may be below the log start offset.
 	}
 	for r.isReferenced(found.Offset) && found.Offset >= r.Log().LogStartOffset() {
 		b, err := r.manager.resolver.Batch(ctx, r, found.Offset)

@@ -227,8 +227,10 @@ func (f *Fetch) canWait() bool {
 	if f.MaxWait <= 0 || f.MinBytes <= 0 {
 		return false
 	}
-	return f.Session != nil && f.Session.HasIdle() ||
-		slices.ContainsFunc(f.Partitions, func(w FetchPartition) bool { return w.Err == nil })
+	if f.Session != nil && f.Session.HasIdle() {
+		return true
+	}
+	return slices.ContainsFunc(f.Partitions, func(w FetchPartition) bool { return w.Err == nil })
 }
 
 func (f *Fetch) awaitsTier() bool {
@@ -353,7 +355,10 @@ func (f *Fetch) syncWithSession() bool {
 	if f.Session == nil {
 		return true
 	}
-	if !f.RefreshPartitions() || f.skipEarlyPartitions() && !f.RefreshPartitions() {
+	if !f.RefreshPartitions() {
+		return false
+	}
+	if f.skipEarlyPartitions() && !f.RefreshPartitions() {
 		return false
 	}
 	f.lookupReplicas()
@@ -660,7 +665,8 @@ func (r *Replica) onFollowerFetch(params FetchParams, w *FetchPartition, got *Fe
 func (f *Fetch) probePartitions() bool {
 	// An idle fetch responds to every change, even one that yields no records. The follower may have left the ISR, for
 	// example, and only its next fetch can bring it back.
-	if !f.syncWithSession() || f.idle && len(f.Partitions) > 0 {
+	switch {
+	case !f.syncWithSession(), f.idle && len(f.Partitions) > 0:
 		return true
 	}
 	size := 0
@@ -691,7 +697,8 @@ func (f *Fetch) probePartition(r *Replica, w *FetchPartition, enough int) partit
 	end, _ := r.fetchEndLocked(f.FetchParams, w)
 	status := partitionStatus{awaitsFetch: f.fromFollower() && r.core.AwaitsFetchFrom(f.Replica)}
 	r.mu.RUnlock()
-	status.highWatermark, status.logStartOffset = r.Log().HighWatermark(), r.Log().LogStartOffset()
+	status.highWatermark = r.Log().HighWatermark()
+	status.logStartOffset = r.Log().LogStartOffset()
 	switch {
 	case err != nil, w.Offset < status.logStartOffset, w.Offset > r.Log().LogEndOffset():
 		return partitionStatus{failed: true}

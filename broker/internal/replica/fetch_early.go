@@ -41,7 +41,8 @@ func (f *Fetch) skipEarlyPartitions() (skipped bool) {
 // the creation of the replica, or its next leader epoch. It returns nil if the partition can be read or must fail now.
 func (m *Manager) awaitedChange(w *FetchPartition) *fetchsession.Watchers {
 	isUnknown := errors.Is(w.Err, kerr.UnknownTopicID) || errors.Is(w.Err, kerr.UnknownTopicOrPartition)
-	if w.TopicID.IsZero() || w.Err != nil && !isUnknown {
+	hasOtherError := w.Err != nil && !isUnknown
+	if w.TopicID.IsZero() || hasOtherError {
 		return nil
 	}
 	topic := m.Image().TopicByID(w.TopicID) // w.Err and the topic name may come from an older image.

@@ -177,7 +177,8 @@ func (m *Manager) Replicas() []*Replica {
 func (r *Replica) isEligible(id kafka.NodeID, epoch kafka.BrokerEpoch) bool {
 	image := r.manager.Image()
 	b := image.Broker(id)
-	if b == nil || !b.IsActive() || epoch >= 0 && b.Epoch != epoch {
+	switch {
+	case b == nil, !b.IsActive(), epoch >= 0 && b.Epoch != epoch:
 		return false
 	}
 	p := image.Partition(r.TopicPartition())

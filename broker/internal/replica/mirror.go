@@ -134,8 +134,10 @@ func (r *Replica) ExceedsRetention(now time.Time) bool {
 	} else {
 		size, timestampMs, err = log.OldestSegment()
 	}
-	return c.RetentionBytes >= 0 && r.TotalSize()-size >= c.RetentionBytes ||
-		c.RetentionMs >= 0 && (err != nil || timestampMs < now.UnixMilli()-c.RetentionMs)
+	if c.RetentionBytes >= 0 && r.TotalSize()-size >= c.RetentionBytes {
+		return true
+	}
+	return c.RetentionMs >= 0 && (err != nil || timestampMs < now.UnixMilli()-c.RetentionMs)
 }
 
 // deletionLimit returns the offset below which records may be deleted.

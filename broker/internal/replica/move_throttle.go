@@ -196,7 +196,9 @@ func (c *catchUp) isFree() bool {
 }
 
 func (c *catchUp) isFreeLocked() bool {
-	return c.started && c.credit >= int64(c.leaderEnd-c.offset) || c.chunk > 0 && c.credit >= c.chunk
+	isNearEnd := c.started && c.credit >= int64(c.leaderEnd-c.offset)
+	canAffordChunk := c.chunk > 0 && c.credit >= c.chunk
+	return isNearEnd || canAffordChunk
 }
 
 // delay returns how long the replica must wait before it may copy its next chunk.

@@ -319,8 +319,8 @@ var bugs = []bug{
 	{
 		name:       "advance the high watermark without pending ISR members",
 		file:       "replica/partition/high_watermark.go",
-		right:      " || p.pending != nil && slices.Contains(p.pending.ISR, id)",
-		wrong:      "",
+		right:      "return p.pending != nil && slices.Contains(p.pending.ISR, id)",
+		wrong:      "return false",
 		simulation: cores,
 		violation:  incomplete,
 	},
@@ -367,8 +367,8 @@ var bugs = []bug{
 	{
 		name:       "elect the replica with the shortest log",
 		file:       "kraft/controller/recovery.go",
-		right:      "order > 0 ||",
-		wrong:      "order < 0 ||",
+		right:      "case order > 0,",
+		wrong:      "case order < 0,",
 		simulation: cores,
 		violation:  incomplete,
 	},

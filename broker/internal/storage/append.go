@@ -128,7 +128,8 @@ func (l *Log) appendValidLocked(
 	if stamped {
 		info.LogAppendTime = nowMs
 	}
-	info.FirstOffset, info.LastOffset = base, b.LastOffset()
+	info.FirstOffset = base
+	info.LastOffset = b.LastOffset()
 	l.finishAppendLocked(&info)
 	return info, nil
 }
@@ -160,7 +161,8 @@ func (l *Log) AppendAsFollower(batches []byte, currentLeaderEpoch kafka.LeaderEp
 	if err := l.appendLocked(batches, l.dir.env.nowMs()); err != nil {
 		return info, l.ioError("append to", err)
 	}
-	info.FirstOffset, info.LastOffset = first, l.LogEndOffset()-1
+	info.FirstOffset = first
+	info.LastOffset = l.LogEndOffset() - 1
 	l.finishAppendLocked(&info)
 	return info, nil
 }

@@ -93,7 +93,8 @@ func (m *Manager) runTasks(ctx context.Context, tasks []task, wake <-chan struct
 		next := now.Add(time.Hour)
 		for i := range tasks {
 			t := &tasks[i]
-			if !now.Before(t.next) || woken && t.runOnWake {
+			isWokenEarly := woken && t.runOnWake
+			if !now.Before(t.next) || isWokenEarly {
 				t.do()
 				t.next = now.Add(t.every)
 			}

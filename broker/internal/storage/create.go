@@ -244,7 +244,8 @@ func (m *Manager) pickDir(id kafka.UUID) (*logDir, error) {
 	}
 	var best *logDir
 	for _, d := range m.dirs {
-		if d.err() != nil || !isReserved(id) && d.id != id {
+		isAllowed := isReserved(id) || d.id == id
+		if d.err() != nil || !isAllowed {
 			continue
 		}
 		if best == nil || d.isBetterForNewLog(best) {

@@ -192,7 +192,8 @@ func (s *flushScheduler) enqueue(n *syncNode, priority syncPriority) (startWorke
 			return false
 		}
 	}
-	startWorker = s.workers == 0 || s.workers < maxFlushWorkers && s.averageSyncTime > slowSync
+	needsMoreWorkers := s.workers < maxFlushWorkers && s.averageSyncTime > slowSync
+	startWorker = s.workers == 0 || needsMoreWorkers
 	if startWorker {
 		s.workers++
 	}

@@ -46,8 +46,9 @@ func ParseDirName(name string) (kafka.TopicPartition, DirState, bool) {
 func IsSystemDir(name string) bool {
 	const trash, firstUser = ".Trash", 1000 // A desktop trash directory is named .Trash-<user ID>.
 	tp, _, isPartition := ParseDirName(name)
-	return name == "lost+found" || name == "remote-log-index-cache" ||
-		strings.HasPrefix(name, ".") && (!isPartition || tp.Topic == trash && tp.Partition >= firstUser)
+	isTrash := tp.Topic == trash && tp.Partition >= firstUser
+	isHidden := strings.HasPrefix(name, ".") && (!isPartition || isTrash)
+	return name == "lost+found" || name == "remote-log-index-cache" || isHidden
 }
 
 // Content summarizes the contents of a partition directory.

@@ -233,7 +233,8 @@ func (l *loader) epochMatches(offset kafka.Offset) (matches bool, err error) {
 	list := l.log.segmentList()
 	err = list[floorSegmentIndex(list, offset)].ForEachBatch(offset, func(b record.Batch) (bool, error) {
 		epoch, ok := l.log.epochs.EpochForOffset(max(b.BaseOffset(), l.log.LogStartOffset()))
-		matches = b.LeaderEpoch() < 0 || ok && epoch == b.LeaderEpoch()
+		isSameEpoch := ok && epoch == b.LeaderEpoch()
+		matches = b.LeaderEpoch() < 0 || isSameEpoch
 		return false, nil
 	})
 	if _, corrupt := errors.AsType[*segment.CorruptError](err); corrupt {

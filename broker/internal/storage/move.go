@@ -143,7 +143,8 @@ func (m *Manager) resumeMove(tp kafka.TopicPartition, topicID, dirID kafka.UUID)
 	current, ok := m.Log(tp)
 	var kept *Future
 	for _, f := range futures {
-		if kept != nil || f.log.TopicID().IsZero() || !f.log.MatchesTopicID(topicID) || ok && f.log.dir == current.dir {
+		switch {
+		case kept != nil, f.log.TopicID().IsZero(), !f.log.MatchesTopicID(topicID), ok && f.log.dir == current.dir:
 			f.cancel()
 			continue
 		}

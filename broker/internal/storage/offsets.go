@@ -127,7 +127,9 @@ func (l *Log) IncrementLogStartOffset(offset kafka.Offset) error {
 	if err := l.incrementLogStartLocked(offset); err != nil || l.LogStartOffset() == before {
 		return err
 	}
-	if list := l.segmentList(); len(list) > 1 && list[1].BaseOffset() <= offset || l.dir.isFull() {
+	list := l.segmentList()
+	hasObsoleteSegment := len(list) > 1 && list[1].BaseOffset() <= offset
+	if hasObsoleteSegment || l.dir.isFull() {
 		l.requestRetention()
 	}
 	return nil

@@ -118,7 +118,9 @@ func listPartitionDir(e *env, path string) (f dirListing, unfinished bool, err e
 			}
 			// A non-empty index file normally shows that the segment had records. The transaction index is an
 			// exception: segment deletion removes it after the .log file, so a crash can leave it behind.
-			hadRecords = hadRecords || info.Size() > 0 && !strings.HasSuffix(entry.Name(), segment.TxnIndexSuffix)
+			if info.Size() > 0 && !strings.HasSuffix(entry.Name(), segment.TxnIndexSuffix) {
+				hadRecords = true
+			}
 			if !hasLog {
 				f.orphans = append(f.orphans, entry.Name())
 			}

@@ -51,7 +51,8 @@ func (l *Log) rollForReferenceLocked(b record.Batch, nowMs int64) error {
 	active := l.activeSegment()
 	held, err := active.References()
 	limit := min(atomicptr.Load(&l.settings).limits.SegmentBytes, maxReferencedBytes)
-	if active.Size() == 0 || err == nil && held.Count > 0 && held.Bytes+int64(b.ResolvedSize()) <= limit {
+	hasRoom := err == nil && held.Count > 0 && held.Bytes+int64(b.ResolvedSize()) <= limit
+	if active.Size() == 0 || hasRoom {
 		return nil
 	}
 	return l.rollLocked(l.LogEndOffset(), nowMs)

@@ -173,7 +173,8 @@ func (l *Log) expiredBelowLocked(limit kafka.Offset, nowMs int64) (expiredSegmen
 			end = list[i+1].BaseOffset()
 		}
 		last := i+1 == len(list)
-		if end > limit || last && s.Size() == 0 {
+		isEmptyActive := last && s.Size() == 0
+		if end > limit || isEmptyActive {
 			break
 		}
 		excess -= s.Size()

@@ -191,7 +191,8 @@ func (l *Log) Scrub(ctx context.Context, offset kafka.Offset, throttle func(size
 	}
 	i.throttle = throttle
 	onDisk, err := i.first.Verify(ctx, written, o)
-	if err != nil || onDisk == nil && i.first.Damage() == nil {
+	switch {
+	case err != nil, onDisk == nil && i.first.Damage() == nil:
 		return next, i.explain(err)
 	}
 	// Readers see the page cache, which may hold the last intact copy. In that case a rewrite repairs the disk.

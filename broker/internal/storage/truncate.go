@@ -97,7 +97,8 @@ func (l *Log) beginTruncationLocked(offset kafka.Offset) error {
 	if offset >= l.LogEndOffset() {
 		return nil
 	}
-	if offset < l.LocalLogStartOffset() || offset == list[0].BaseOffset() && !l.HasOffloaded() {
+	switch {
+	case offset < l.LocalLogStartOffset(), offset == list[0].BaseOffset() && !l.HasOffloaded():
 		// The log cannot end among its offloaded records, because it has no producer state for that offset.
 		return l.beginFullTruncationLocked(min(offset, l.LogStartOffset()))
 	}

@@ -214,7 +214,8 @@ func (t *Task) WaitingFor() (o Obstacle) {
 func (in *Input) describeAlignment(facts map[string]int64) {
 	t := in.step.task
 	setFlag(facts, unorderedFact, in.isUnordered)
-	if (in.isTimed || in.buffer != nil && in.timeLimit != noTime) && t.config.AlignTime {
+	hasLimitedBuffer := in.buffer != nil && in.timeLimit != noTime
+	if (in.isTimed || hasLimitedBuffer) && t.config.AlignTime {
 		facts[limitFact] = in.timeLimit
 		setFlag(facts, awaitsFact, in.alignedWork < t.work && slices.ContainsFunc(t.clocks, (*clock).awaitsInputs))
 	}

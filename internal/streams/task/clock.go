@@ -69,7 +69,8 @@ func (s *step) newClock(name string, owner timed) *clock {
 		if !slices.Contains(senders, in.step.node) {
 			continue
 		}
-		in.isTimed, c.inputs = true, append(c.inputs, in)
+		in.isTimed = true
+		c.inputs = append(c.inputs, in)
 		if t.handedOver {
 			c.moveTo(in.time) // Kafka Streams does not commit the stream time of an operator.
 		}
@@ -81,7 +82,9 @@ func (s *step) newClock(name string, owner timed) *clock {
 		*c.seen = max(*c.seen, *c.now)
 	}
 	t.clocks = append(t.clocks, c)
-	t.hasChainedClocks = t.hasChainedClocks || t.config.AlignTime && len(c.earlier) > 0
+	if t.config.AlignTime && len(c.earlier) > 0 {
+		t.hasChainedClocks = true
+	}
 	return c
 }
 
@@ -110,14 +113,18 @@ func (c *clock) oldestHeld() (int64, bool) { return c.owner.oldestHeld() }
 func (c *clock) observe(timestamp int64) int64 {
 	c.active = true
 	if timestamp > *c.seen {
-		*c.seen, *c.idle = timestamp, noTime
+		*c.seen = timestamp
+		*c.idle = noTime
 	}
 	c.moveTo(min(timestamp, c.limit))
 	return c.time()
 }
 
 // moveTo advances the event time, unless it is already later.
-func (c *clock) moveTo(now int64) { *c.now, *c.reached = max(*c.now, now), max(*c.reached, now) }
+func (c *clock) moveTo(now int64) {
+	*c.now = max(*c.now, now)
+	*c.reached = max(*c.reached, now)
+}
 
 // time returns the stream time in milliseconds since 1970, or noTime.
 func (c *clock) time() int64 { return max(*c.now, *c.idle) }
@@ -135,7 +142,8 @@ func (c *clock) lateReason(deadline int64) DropReason {
 
 // isAligned reports whether the clock observes the time limits of its inputs. A single ordered partition needs none.
 func (c *clock) isAligned() bool {
-	return c.task.config.AlignTime && (len(c.inputs) > 1 || len(c.inputs) == 1 && c.inputs[0].isUnordered)
+	hasUnorderedInput := len(c.inputs) == 1 && c.inputs[0].isUnordered
+	return c.task.config.AlignTime && (len(c.inputs) > 1 || hasUnorderedInput)
 }
 
 // inputLimit returns the event time before which the task has received all records for the operator.
@@ -210,7 +218,9 @@ func (t *Task) NeedsTicks() bool { return t.config.IdleTimeout > 0 && t.OldestHe
 // stream time, so a final result can be withheld forever.
 func (c *clock) tick(now time.Time) {
 	if c.active {
-		c.active, c.idleSince, c.base = false, now, c.time()
+		c.active = false
+		c.idleSince = now
+		c.base = c.time()
 	}
 	timeout := c.task.config.IdleTimeout
 	if _, isWaiting := c.owner.oldestHeld(); timeout <= 0 || !isWaiting {

@@ -73,7 +73,8 @@ func (t *Task) fail(n *Node, err error) {
 		return
 	}
 	failure, policy := t.newFailure(n, err), &t.config.OnError
-	if !policy.Continue || errors.Is(err, ErrUnavailable) || policy.IsFatal != nil && policy.IsFatal(err) {
+	switch {
+	case !policy.Continue, errors.Is(err, ErrUnavailable), policy.IsFatal != nil && policy.IsFatal(err):
 		t.err = failure
 		return
 	}

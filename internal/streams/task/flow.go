@@ -50,7 +50,8 @@ func (s *Subtopology) flowsOf(source *Node) []Flow {
 	tables := s.lookupSources()
 	isStream := !source.source.IsTable && !slices.Contains(tables, source)
 	for _, table := range tables {
-		if isStream || table != source && !table.Topic.Repartition && !source.builder.keepsHistory {
+		isOtherPlainTable := table != source && !table.Topic.Repartition && !source.builder.keepsHistory
+		if isStream || isOtherPlainTable {
 			flow.tables = append(flow.tables, hashOf(table.Topic.Name))
 		}
 	}

@@ -75,7 +75,8 @@ func findRetimed(flows []Flow) func(Flow) bool {
 	}
 	isRetimed := func(f Flow) bool {
 		input := hashOf(f.Input)
-		return f.changesTime || f.extractsTime && isWritten[input] || retimed[input]
+		replacesUpstreamTime := f.extractsTime && isWritten[input]
+		return f.changesTime || replacesUpstreamTime || retimed[input]
 	}
 	var pending []nameHash
 	for _, flow := range flows {

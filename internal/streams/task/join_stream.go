@@ -162,7 +162,8 @@ func newStreamJoiner(s *step, spec StreamJoin, records, unmatched [2]*Store) *st
 			// earlier than that, and loses their results.
 			retention: max(before+after-1, after) + j.grace,
 		}
-		side.emitsAlone = spec.Kind == OuterJoin || spec.Kind == LeftJoin && side.isLeft
+		isLeftOfLeftJoin := spec.Kind == LeftJoin && side.isLeft
+		side.emitsAlone = spec.Kind == OuterJoin || isLeftOfLeftJoin
 		if unmatched[port] != nil {
 			side.unmatched = s.windowStore(unmatched[port])
 		}

@@ -40,7 +40,10 @@ func (b *Builder) JoinTables(left, right *Node, kind JoinKind, join Joiner) *Nod
 
 // hasResult reports whether a join of two tables has a row for the given values, which may be nil.
 func (k JoinKind) hasResult(left, right any) bool {
-	return left != nil && (right != nil || k != InnerJoin) || right != nil && k == OuterJoin
+	if left == nil {
+		return right != nil && k == OuterJoin
+	}
+	return right != nil || k != InnerJoin
 }
 
 type tableJoin struct {

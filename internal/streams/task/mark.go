@@ -118,10 +118,13 @@ func decodeOutputMarks(content []byte) (marks []Mark) {
 	for r := (kbin.Reader{Src: content}); len(r.Src) > 0; {
 		mark.Partition = int32(r.Uvarint()) - 1
 		if mark.Partition < 0 {
-			mark.topic, mark.topicID, mark.cluster = r.Uint32(), r.Uint32(), r.Uint32()
+			mark.topic = r.Uint32()
+			mark.topicID = r.Uint32()
+			mark.cluster = r.Uint32()
 			continue
 		}
-		mark.Offset, mark.Epoch = r.Varlong(), r.Varint()
+		mark.Offset = r.Varlong()
+		mark.Epoch = r.Varint()
 		if r.Ok() {
 			marks = append(marks, mark)
 		}
@@ -167,7 +170,9 @@ func (m *metadata) addMarks(marks []Mark) {
 func decodeMarks(content []byte) (marks []Mark) {
 	var mark Mark
 	for r := (kbin.Reader{Src: content}); len(r.Src) > 0; {
-		mark.topic, mark.topicID, mark.Offset = r.Uint32(), r.Uint32(), r.Varlong()
+		mark.topic = r.Uint32()
+		mark.topicID = r.Uint32()
+		mark.Offset = r.Varlong()
 		epoch := r.Varlong()
 		mark.Epoch = int32(epoch >> 1)
 		if epoch&1 == 1 {

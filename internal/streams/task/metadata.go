@@ -100,7 +100,8 @@ func parseMetadata(o Offset) (metadata, error) {
 func decodeMetadata(text string) (metadata, error) {
 	const headerSize = 1 + 8
 	data, err := base64.StdEncoding.DecodeString(text)
-	if err != nil || len(data) < headerSize || data[0] != 1 && data[0] != metadataVersion {
+	switch {
+	case err != nil, len(data) < headerSize, data[0] != 1 && data[0] != metadataVersion:
 		return metadata{time: noTime}, nil
 	}
 	m := metadata{time: min(max(readInt64(data[1:]), noTime), maxTimestamp), counters: map[string]int64{}}

@@ -35,7 +35,7 @@ func (s *Subtopology) orderAt(source, sink *Node) flowOrder {
 		return n.source == nil && n.Topic != nil && n.Topic.Name == sink.Topic.Name && !slices.Contains(s.nodes, n)
 	})
 	switch {
-	case sink.keyChanged || isWrittenElsewhere || sink.reader != nil && !sink.reader.isRelocation:
+	case sink.keyChanged, isWrittenElsewhere, sink.reader != nil && !sink.reader.isRelocation:
 		return mixesOrder
 	case source.sortStore != nil || slices.ContainsFunc(sink.senders(), func(n *Node) bool { return n.isTable }):
 		return definesOrder
@@ -71,7 +71,7 @@ func findMixed(flows []Flow, ends map[string][]int64) map[nameHash]mixing {
 		case writers[f.output] != f.Application:
 			raise(f.output, mixed)
 		case tasks == 1:
-		case f.order == mixesOrder || tasks > 0 && partitions > 0 && tasks != partitions:
+		case f.order == mixesOrder, tasks > 0 && partitions > 0 && tasks != partitions:
 			raise(f.output, mixed)
 		default:
 			raise(f.output, mixedWithoutKey)
@@ -102,8 +102,10 @@ func (in *Input) awaitsCheck() bool {
 	if in.buffer == nil || in.mixing == mixed {
 		return false
 	}
-	return in.checked == nil ||
-		len(in.queue) > 0 && isTransactional(in.queue[0]) && !in.checked[in.queue[0].ProducerID]
+	if in.checked == nil {
+		return true
+	}
+	return len(in.queue) > 0 && isTransactional(in.queue[0]) && !in.checked[in.queue[0].ProducerID]
 }
 
 func (in *Input) checkMixing(now time.Time, p *Progress) {

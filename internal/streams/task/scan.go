@@ -83,7 +83,8 @@ func (s *Store) KeySpans(r KeyRange) []Span {
 	}
 	if r.After != nil {
 		i := partOf(r.After)
-		first, spans[i] = max(first, i), spans[i].intersect(Span{Start: successor(r.After)})
+		first = max(first, i)
+		spans[i] = spans[i].intersect(Span{Start: successor(r.After)})
 	}
 	if r.End != nil {
 		last = partOf(r.End)

@@ -72,7 +72,8 @@ func (b *Builder) Repartition(in *Node, name string, partitions int32, codecs Co
 	b.claimInternalTopic(topic.Name, "repartition topic", name)
 	sink := b.addSink(in, topic, codecs)
 	source := b.addSource(Source{Topic: topic.Name, Codecs: codecs}, topic)
-	sink.reader, source.writer = source, sink
+	sink.reader = source
+	source.writer = sink
 	return source
 }
 
@@ -111,7 +112,9 @@ func (t *Task) produce(topic string, codecs Codecs, r Record) error {
 	}
 	out := &t.output.records[0]
 	t.output.records = t.output.records[1:]
-	out.Topic, out.Partition, out.Timestamp = topic, anyPartition, time.UnixMilli(r.Timestamp)
+	out.Topic = topic
+	out.Partition = anyPartition
+	out.Timestamp = time.UnixMilli(r.Timestamp)
 	out.Key = key
 	out.Value = value
 	out.Headers = r.Headers

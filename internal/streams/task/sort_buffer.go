@@ -48,13 +48,15 @@ func newSortBuffer(in *Input, s *sorter) *sortBuffer {
 		input: in, sorter: s, bytes: t.host.Store(store),
 		highest: t.factOf(store.Name, newestFact), from: t.factOf(store.Name, fromFact),
 	}
-	b.cursor, b.outOfOrder = newIndexCursor(b.bytes, 0), newCursorWithPrefix(b.bytes, outOfOrderPrefix)
+	b.cursor = newIndexCursor(b.bytes, 0)
+	b.outOfOrder = newCursorWithPrefix(b.bytes, outOfOrderPrefix)
 	if *b.highest == noTime { // The facts may have been lost.
 		for key := range b.bytes.Scan([]byte{indexPrefix}, []byte(indexEnd)) {
 			*b.highest = readInt64(key[1:])
 		}
 	}
-	b.noted.offset, b.noted.highest = in.Position(), *b.highest
+	b.noted.offset = in.Position()
+	b.noted.highest = *b.highest
 	return b
 }
 
@@ -72,8 +74,10 @@ func (b *sortBuffer) oldestHeld() (int64, bool) {
 // hold stores the first record of the input's queue if that must wait, and reports whether it has done so.
 func (b *sortBuffer) hold(raw *kgo.Record, at sortKey) bool {
 	in := b.input
-	isMixed := in.mixing == mixed || in.mixing == mixedWithoutKey && raw.Key == nil
-	if !isMixed && !b.sorter.holdsAll() || in.step.node.source.IsConfidential {
+	isMixedKeyless := in.mixing == mixedWithoutKey && raw.Key == nil
+	isMixed := in.mixing == mixed || isMixedKeyless
+	mayHold := isMixed || b.sorter.holdsAll()
+	if !mayHold || in.step.node.source.IsConfidential {
 		return false
 	}
 	switch {
@@ -84,7 +88,8 @@ func (b *sortBuffer) hold(raw *kgo.Record, at sortKey) bool {
 		at.time = in.time
 	}
 	if b.cursor.isEmpty() {
-		*b.from, *b.highest = raw.Offset, noTime
+		*b.from = raw.Offset
+		*b.highest = noTime
 		b.noted.offset = raw.Offset
 		b.noted.highest = noTime
 	}
@@ -162,7 +167,9 @@ func (b *sortBuffer) take() (*kgo.Record, error) {
 	if err := record.ReadFrom(data); err != nil {
 		return raw, fmt.Errorf("read store %s: %w", b.input.step.node.sortStore.Name, err)
 	}
-	raw.Key, raw.Value, raw.Timestamp = record.Key, record.Value, time.UnixMilli(record.TimestampDelta64)
+	raw.Key = record.Key
+	raw.Value = record.Value
+	raw.Timestamp = time.UnixMilli(record.TimestampDelta64)
 	for _, h := range record.Headers {
 		raw.Headers = append(raw.Headers, kgo.RecordHeader{Key: h.Key, Value: h.Value})
 	}
@@ -175,9 +182,13 @@ func (b *sortBuffer) release() {
 	raw, err := b.take()
 	b.sorter.endRelease()
 	if b.cursor.isEmpty() {
-		*b.from, *b.highest = noTime, noTime
+		*b.from = noTime
+		*b.highest = noTime
 	} else if !b.cursor.isDue(b.noted.highest) {
-		*b.from, b.noted.offset, b.noted.highest = b.noted.offset, in.Position(), *b.highest
+		position := in.Position()
+		*b.from = b.noted.offset
+		b.noted.offset = position
+		b.noted.highest = *b.highest
 	}
 	if raw == nil {
 		return

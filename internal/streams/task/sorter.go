@@ -213,7 +213,10 @@ func (s *sorter) needsProgress() bool {
 
 // awaitsAlignment reports whether the sorter may release records, even if its input and Snapshot.Limit stay the same.
 func (s *sorter) awaitsAlignment() bool {
-	return s.due() != nil || s.hasRecords() && s.settled < s.arrivals
+	if s.due() != nil {
+		return true
+	}
+	return s.hasRecords() && s.settled < s.arrivals
 }
 
 func (s *sorter) align(now time.Time, p *Progress) {

@@ -58,7 +58,10 @@ func (t *Task) addBarrier(table *Input) {
 	t.barriers = append(t.barriers, &tableBarrier{table: table, passes: map[*Input]int64{}})
 }
 
-func (b *tableBarrier) checkAgain() { b.isOpen, b.checkedAt = false, time.Time{} }
+func (b *tableBarrier) checkAgain() {
+	b.isOpen = false
+	b.checkedAt = time.Time{}
+}
 
 // readsTableFirst reports whether the tables are read without regard to time while a stream waits. The topic of
 // Relocate usually stays empty, so that is necessary only after this task has written or read a record of it.
@@ -67,15 +70,18 @@ func (b *tableBarrier) readsTableFirst() bool {
 	if n.isRelocation {
 		return in.hasUnorderedRecords()
 	}
-	return (n.Topic.Repartition || n.builder.keepsHistory && in.isUnordered) && !b.isOpen
+	hasUnorderedHistory := n.builder.keepsHistory && in.isUnordered
+	return (n.Topic.Repartition || hasUnorderedHistory) && !b.isOpen
 }
 
 // prefersTables reports whether the next record must be a row of a table. In an unordered table, a newer row can hide
 // an older one that the streams need.
 func (b *tableBarrier) prefersTables() bool {
 	in := b.table
-	return in.step.node.builder.keepsHistory && in.isUnordered && len(in.queue) > 0 ||
-		b.readsTableFirst() && slices.ContainsFunc(in.step.task.inputs, b.holds)
+	if in.step.node.builder.keepsHistory && in.isUnordered && len(in.queue) > 0 {
+		return true
+	}
+	return b.readsTableFirst() && slices.ContainsFunc(in.step.task.inputs, b.holds)
 }
 
 // hasMissed reports whether the streams have passed the next row of an input, because the barrier has trusted the
@@ -109,8 +115,10 @@ func (b *tableBarrier) lacksPass(in *Input) bool {
 
 // holds reports whether the next record of an input must wait.
 func (b *tableBarrier) holds(in *Input) bool {
-	return b.lacksPass(in) ||
-		!in.isTable() && len(in.queue) > 0 && b.table.firstUnprocessed() < b.table.minEnd && b.readsTableFirst()
+	if b.lacksPass(in) {
+		return true
+	}
+	return !in.isTable() && len(in.queue) > 0 && b.table.firstUnprocessed() < b.table.minEnd && b.readsTableFirst()
 }
 
 func (b *tableBarrier) needsProgress() bool {

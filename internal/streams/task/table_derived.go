@@ -32,7 +32,8 @@ func (b *Builder) addDerivedTable(kind string, in *Node, template derivedTable) 
 	n.isTable = true
 	n.open = func(s *step) processor {
 		t := template
-		t.step, t.input = s, s.inputTable(0)
+		t.step = s
+		t.input = s.inputTable(0)
 		return &t
 	}
 	return n

@@ -86,8 +86,8 @@ func (in *Input) hasUnorderedRecords() bool {
 // needsHistory reports whether the input has unordered records, or may get them. Another task can relocate a record of
 // a stream after this task has read the table.
 func (in *Input) needsHistory() bool {
-	return in.hasUnorderedRecords() || in.step.task.config.StopsEarly ||
-		in.step.node.isRelocation && !in.isTable() && !in.staysEmpty
+	readsRelocatedStream := in.step.node.isRelocation && !in.isTable() && !in.staysEmpty
+	return in.hasUnorderedRecords() || in.step.task.config.StopsEarly || readsRelocatedStream
 }
 
 // save must be called before the row of a key changes, with the time of the change.
@@ -173,7 +173,8 @@ func (h *tableHistory) hasEntries() bool { return *h.newest != noTime }
 func (h *tableHistory) expire() {
 	h.entries.expire(*h.expired, nil)
 	if h.entries.oldest.isEmpty() {
-		*h.newest, *h.expired = noTime, noTime
+		*h.newest = noTime
+		*h.expired = noTime
 	}
 }
 

@@ -151,7 +151,8 @@ func New(sub *Subtopology, partition int32, starts map[string]Start, config Conf
 		t.openSorters(sub)
 	}
 	slices.SortStableFunc(t.inputs, func(a, b *Input) int { return a.rank() - b.rank() })
-	t.overdue, t.skippedAt = t.fact(overdueFact), t.fact(skippedAtFact)
+	t.overdue = t.fact(overdueFact)
+	t.skippedAt = t.fact(skippedAtFact)
 	for _, n := range sub.nodes {
 		if n.open != nil {
 			steps[n].processor = n.open(steps[n])

@@ -250,7 +250,8 @@ func (a *windowAggregator) advance() {
 		*a.emitted = max(*a.emitted, 0) + 1
 		a.emitFinal(a.store.layout.splitIndexKey(a.unemitted.next(limit)))
 	}
-	*a.emittedTime, *a.emitted = *a.closeTime, noTime
+	*a.emittedTime = *a.closeTime
+	*a.emitted = noTime
 	if a.kind == SlidingWindows {
 		limit -= a.size + 1 // See stageSlidingWindows.
 	}

@@ -109,7 +109,8 @@ func (b *Builder) AggregateWindows(in *Node, w Windows, a Aggregation) *Node {
 		}
 	}
 	store := b.newStore(a.Store, layout.kind, layout, a.Codecs)
-	store.Windows, store.RetentionMs = w.shape(), w.Size.Milliseconds()+w.Grace.Milliseconds()
+	store.Windows = w.shape()
+	store.RetentionMs = w.Size.Milliseconds() + w.Grace.Milliseconds()
 	if w.Kind == SlidingWindows {
 		store.RetentionMs += w.Size.Milliseconds()
 	}
@@ -137,7 +138,9 @@ const finalKind = "Final"
 // In Apache Kafka: EmitStrategy.onWindowClose (KIP-825).
 func (b *Builder) Final(windowed *Node) *Node {
 	n := b.add(finalKind, "", windowed)
-	if store := windowed.Store(); store == nil || store.Kind != plan.WindowStore && store.Kind != plan.SessionStore {
+	store := windowed.Store()
+	isWindowed := store != nil && (store.Kind == plan.WindowStore || store.Kind == plan.SessionStore)
+	if !isWindowed {
 		b.Errorf("Final must directly follow a windowed aggregation, but its input is %s", windowed.Label())
 	}
 	n.open = func(s *step) processor {

@@ -54,7 +54,8 @@ func (h *Handlers) DescribeCluster(
 	var live []int32
 	for b := range image.Brokers() {
 		endpoint, ok := rc.Endpoint(b)
-		if !ok || b.Fenced && !req.IncludeFencedBrokers {
+		isHidden := b.Fenced && !req.IncludeFencedBrokers
+		if !ok || isHidden {
 			continue
 		}
 		rb := kmsg.NewDescribeClusterResponseBroker()

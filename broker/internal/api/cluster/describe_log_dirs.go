@@ -125,7 +125,8 @@ func topicsOf(
 			topics = append(topics, t)
 		}
 		p := kmsg.NewDescribeLogDirsResponseDirTopicPartition()
-		p.Partition, p.Size = tp.Partition, log.Size()
+		p.Partition = tp.Partition
+		p.Size = log.Size()
 		p.IsFuture = current[tp] != log
 		switch {
 		case current[tp] == nil || current[tp].Offline() != nil:

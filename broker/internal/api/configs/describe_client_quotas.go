@@ -25,7 +25,8 @@ func (h *Handlers) DescribeClientQuotas(
 	resp.ErrorMessage = new("")
 	resp.Entries = []kmsg.DescribeClientQuotasResponseEntry{}
 	for q := range h.Image().ClientQuotas() {
-		if req.Strict && len(q.Entity) != len(req.Components) || !hasAll(q.Entity, req.Components) {
+		failsStrictMatch := req.Strict && len(q.Entity) != len(req.Components)
+		if failsStrictMatch || !hasAll(q.Entity, req.Components) {
 			continue
 		}
 		var entry kmsg.DescribeClientQuotasResponseEntry

@@ -38,7 +38,7 @@ func (h *Handlers) FetchSnapshot(
 	switch {
 	case topic.Topic != kafka.ClusterMetadataTopic || wanted.Partition != 0:
 		err = kerr.UnknownTopicOrPartition
-	case err == nil || wanted.CurrentLeaderEpoch < 0 && leader == rc.Node.ID:
+	case err == nil, wanted.CurrentLeaderEpoch < 0 && leader == rc.Node.ID:
 		// The leader also accepts a request without a leader epoch, because a controller that is joining the quorum
 		// does not know the epoch yet.
 		err = h.readSnapshot(&p, min(int(req.MaxBytes), h.SnapshotMaxBytes))

@@ -455,8 +455,8 @@ func (f *fetchRequest) fail(p *fetchPartition, i int, err error) {
 	if replica.IsStorageError(err) && f.req.Version < fetchStorageError {
 		p.errorCode = kerr.NotLeaderForPartition.Code
 	}
-	if f.req.Version < fetchLeaderHints ||
-		!errors.Is(err, kerr.NotLeaderForPartition) && !errors.Is(err, kerr.FencedLeaderEpoch) {
+	hasLeaderChanged := errors.Is(err, kerr.NotLeaderForPartition) || errors.Is(err, kerr.FencedLeaderEpoch)
+	if f.req.Version < fetchLeaderHints || !hasLeaderChanged {
 		return
 	}
 	leader, epoch, ok := f.handlers.leaderHint(tp, &f.rc)

@@ -48,7 +48,8 @@ func (p *produceRequest) mayWrite(target string) bool {
 	// The claim can only restrict the client, so it also counts for a service without CLUSTER_ACTION. A user without an
 	// address has only the ACLs for all hosts.
 	if user := rc.Conn.ClaimedUser; user.Principal != "" {
-		rc.Principal, rc.ClientHost = user.Principal, user.Addr.Unmap().String()
+		rc.Principal = user.Principal
+		rc.ClientHost = user.Addr.Unmap().String()
 	}
 	return p.rc.Authorize(kmsg.ACLOperationWrite, request.Topic(target)) == nil &&
 		rc.Allows(kmsg.ACLOperationWrite, request.Topic(target))

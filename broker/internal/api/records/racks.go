@@ -54,7 +54,9 @@ func (f *fetchRequest) confirmOutOfRange(ctx context.Context) {
 		w := &f.fetch.Partitions[i]
 		start, hasStart := starts[w.TopicPartition]
 		end, hasEnd := ends[w.TopicPartition]
-		if hasStart && w.Offset < start || hasEnd && w.Offset > end {
+		isBeforeStart := hasStart && w.Offset < start
+		isAfterEnd := hasEnd && w.Offset > end
+		if isBeforeStart || isAfterEnd {
 			f.fetch.Results[i].Err = kerr.OffsetOutOfRange
 		}
 	}

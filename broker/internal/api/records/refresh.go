@@ -131,7 +131,8 @@ func (r *Refresher) promptConsumer(conn *network.Conn, hasSession bool) error {
 	software := conn.Software()
 	resets := hasSession && (software.Name == javaClient || software.Name == franzGo)
 	closes := software.Name == franzGo || isRecentLibrdkafka(software)
-	if !resets && !closes || !r.admit() {
+	canPrompt := resets || closes
+	if !canPrompt || !r.admit() {
 		return nil
 	}
 	if resets {

@@ -141,7 +141,8 @@ func (h *Handlers) shareLeader(rc *request.Context, o *share.Outcome, hints *[]n
 		return -1, -1
 	}
 	leader, epoch, ok := h.leaderHint(o.Name, rc)
-	if !ok || !errors.Is(err, kerr.NotLeaderForPartition) && !errors.Is(err, kerr.FencedLeaderEpoch) {
+	hasLeaderChanged := errors.Is(err, kerr.NotLeaderForPartition) || errors.Is(err, kerr.FencedLeaderEpoch)
+	if !ok || !hasLeaderChanged {
 		return -1, -1
 	}
 	if !slices.ContainsFunc(*hints, func(n node) bool { return n.id == leader.id }) {

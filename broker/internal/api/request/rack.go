@@ -26,7 +26,8 @@ func (rc *Context) statedRack() string {
 		return rack
 	}
 	rack := rc.Node.ListenerRacks[rc.Listener]
-	if rack == "" || isOwnName(rc.ClientID) || rc.Conn != nil && isOwnName(rc.Conn.Software().Name) {
+	switch {
+	case rack == "", isOwnName(rc.ClientID), rc.Conn != nil && isOwnName(rc.Conn.Software().Name):
 		return ""
 	}
 	return rack

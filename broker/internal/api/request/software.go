@@ -22,7 +22,13 @@ func IsLibrdkafkaSince(software network.ClientSoftware, major, minor int) bool {
 	second, _, _ := strings.Cut(rest, ".")
 	gotMajor, majorErr := strconv.Atoi(first)
 	gotMinor, minorErr := strconv.Atoi(second)
-	return majorErr == nil && minorErr == nil && (gotMajor > major || gotMajor == major && gotMinor >= minor)
+	if majorErr != nil || minorErr != nil {
+		return false
+	}
+	if gotMajor != major {
+		return gotMajor > major
+	}
+	return gotMinor >= minor
 }
 
 // ignoresLeaderOfSameEpoch reports whether a client moves to another leader only if the leader epoch has increased.

@@ -39,7 +39,8 @@ func (rc *Context) Connection() producerstate.Connection {
 // TransactionError converts a transaction coordinator error to one that the client understands. Clients that predate
 // KIP-588 get INVALID_PRODUCER_EPOCH instead of PRODUCER_FENCED.
 func (rc *Context) TransactionError(err error) error {
-	old := rc.Version < 2 || kmsg.Key(rc.Key) == kmsg.InitProducerID && rc.Version < 4
+	isOldInit := kmsg.Key(rc.Key) == kmsg.InitProducerID && rc.Version < 4
+	old := rc.Version < 2 || isOldInit
 	if old && errors.Is(err, kerr.ProducerFenced) {
 		return kerr.InvalidProducerEpoch
 	}

@@ -143,7 +143,8 @@ func (a API[Req, Resp, Result]) merge(resp, ofLeader Resp) {
 	a.results(ofLeader, func(e entry, _ int16, result *Result) { queues[e] = append(queues[e], result) })
 	a.results(resp, func(e entry, _ int16, result *Result) {
 		if queue := queues[e]; len(queue) > 0 {
-			*result, queues[e] = *queue[0], queue[1:]
+			*result = *queue[0]
+			queues[e] = queue[1:]
 		}
 	})
 }

@@ -23,8 +23,11 @@ func (h *Handlers) DescribeTopicPartitions(
 	image := h.Image()
 	all := len(req.Topics) == 0
 	isAtCursor := func(t kmsg.DescribeTopicPartitionsRequestTopic) bool { return t.Topic == req.Cursor.Topic }
-	if c := req.Cursor; c != nil && (c.Partition < 0 || !all && !slices.ContainsFunc(req.Topics, isAtCursor)) {
-		return nil, kerr.InvalidRequest
+	if c := req.Cursor; c != nil {
+		isTopicRequested := all || slices.ContainsFunc(req.Topics, isAtCursor)
+		if c.Partition < 0 || !isTopicRequested {
+			return nil, kerr.InvalidRequest
+		}
 	}
 	resp := req.ResponseKind().(*kmsg.DescribeTopicPartitionsResponse)
 	remaining := max(min(h.MaxPartitions, int(req.ResponsePartitionLimit)), 1)
@@ -123,7 +126,8 @@ func describeTopic(
 		if leader := image.Broker(partition.Leader); leader != nil && hasListener(leader, rc.Listener) {
 			p.LeaderID = int32(partition.Leader)
 		}
-		p.Replicas, p.ISR = int32s(partition.Replicas), int32s(partition.ISR)
+		p.Replicas = int32s(partition.Replicas)
+		p.ISR = int32s(partition.ISR)
 		p.EligibleLeaderReplicas = int32s(partition.ELR)
 		p.LastKnownELR = int32s(partition.LastKnownELR)
 		if partition.Leader == kafka.NoNode {

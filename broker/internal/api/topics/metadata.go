@@ -107,7 +107,10 @@ func hasValidTopics(req *kmsg.MetadataRequest) bool {
 }
 
 func requestsAllTopics(req *kmsg.MetadataRequest) bool {
-	return req.Topics == nil || req.Version == 0 && len(req.Topics) == 0
+	if req.Version == 0 {
+		return len(req.Topics) == 0
+	}
+	return req.Topics == nil
 }
 
 // usesTopicIDs reports whether the request identifies topics by ID, in which case topic names are ignored.
@@ -122,8 +125,8 @@ func usesTopicIDs(req *kmsg.MetadataRequest) bool {
 func (h *Handlers) createMissing(
 	rc *request.Context, req *kmsg.MetadataRequest, image *metadata.Image,
 ) (forbidden []string) {
-	if h.Creator == nil || requestsAllTopics(req) || usesTopicIDs(req) ||
-		req.Version >= 4 && !req.AllowAutoTopicCreation {
+	forbidsCreation := req.Version >= 4 && !req.AllowAutoTopicCreation
+	if h.Creator == nil || requestsAllTopics(req) || usesTopicIDs(req) || forbidsCreation {
 		return nil
 	}
 	var missing []string
@@ -172,7 +175,8 @@ func (d *describer) topics(req *kmsg.MetadataRequest) []kmsg.MetadataResponseTop
 		if !ids {
 			key = topicKey{name: *t.Topic}
 		}
-		if seen[key] || ids && key.id.IsZero() {
+		lacksID := ids && key.id.IsZero()
+		if seen[key] || lacksID {
 			continue
 		}
 		seen[key] = true
@@ -247,7 +251,8 @@ func (d *describer) partition(
 	p.Partition = id
 	p.Leader = int32(d.view.Leader(topic, partition))
 	p.LeaderEpoch = int32(partition.LeaderEpoch)
-	p.Replicas, p.ISR = int32s(partition.Replicas), int32s(partition.ISR)
+	p.Replicas = int32s(partition.Replicas)
+	p.ISR = int32s(partition.ISR)
 	p.OfflineReplicas = offlineReplicas(d.image, d.rc.Listener, partition)
 	if d.version == 0 {
 		// Omit unreachable replicas for Metadata version 0, whose clients cannot handle replicas that are missing from

@@ -29,7 +29,10 @@ func (h *Handlers) ListTransactions(
 	nowMs := time.Now().UnixMilli()
 	fromBroker := hasTag(&req.UnknownTags, extension.TransactionListingTag)
 	listing, err := h.Transactions.List(ctx, func(t *txnstate.Transaction) bool {
-		hasProducer := producers[int64(t.ID)] || fromBroker && producers[int64(t.LastKeptCommit().ID)]
+		hasProducer := producers[int64(t.ID)]
+		if !hasProducer && fromBroker {
+			hasProducer = producers[int64(t.LastKeptCommit().ID)]
+		}
 		return (len(states) == 0 || states[t.State.String()]) && (len(producers) == 0 || hasProducer) &&
 			(req.DurationFilterMillis < 0 || nowMs-t.StartMs > req.DurationFilterMillis)
 	})

@@ -52,7 +52,8 @@ func (c *commit) add(topic string, topicID kafka.UUID, partition int32, at int64
 	}
 	if i, duplicate := c.index[r.Key]; duplicate {
 		old := c.records[i].(OffsetCommit)
-		r.encoded.key, r.encoded.value = old.encoded.key, encodeOffset(r.Value)
+		r.encoded.key = old.encoded.key
+		r.encoded.value = encodeOffset(r.Value)
 		c.size += len(r.encoded.value) - len(old.encoded.value)
 		c.records[i] = r
 		return 0

@@ -114,12 +114,14 @@ func (e *offsetEdit) weighLocalOffset() (keeps, isConflict bool) {
 	isOwn := e.exists && !e.old.IsMirrored
 	isRecent, isAhead := e.isRecent(), isOwn && e.old.Offset > e.next.Offset
 	mustRewind := e.topic.RewindsGroups && !isRecent && !e.isLimited
-	if e.isCopy && (e.isInUse || isAhead && !mustRewind) {
+	keepsProgress := isAhead && !mustRewind
+	if e.isCopy && (e.isInUse || keepsProgress) {
 		return true, false
 	}
 	// A copy is never ahead of its original, unless a mirror has raised it to the start of the log.
 	isReset := e.isOriginal() && !isAhead && !e.isLogStart
-	isConflict = e.isInUse || isReset || isRecent && isAhead
+	hasRecentProgress := isRecent && isAhead
+	isConflict = e.isInUse || isReset || hasRecentProgress
 	return isConflict, isConflict
 }
 
@@ -151,7 +153,8 @@ func (s *Shard) rewriteOffsets(
 			if topic == nil {
 				return result{}, kerr.UnknownTopicID
 			}
-			e.topic, e.isInUse = image.MirroredTopic(topic.Name), g != nil && g.size() > 0 && g.subscribed(topic.Name)
+			e.topic = image.MirroredTopic(topic.Name)
+			e.isInUse = g != nil && g.size() > 0 && g.subscribed(topic.Name)
 		}
 		key := offset.Key{Group: id, Topic: topic.Name, Partition: o.Partition}
 		e.old, e.exists = s.offsets.Get(key)
@@ -276,7 +279,8 @@ func (s *Service) importShareOffsets(ctx context.Context, saved Saved) error {
 		case !keepsLocal:
 			change.offsets[o.partition()] = int64(o.Offset)
 		}
-		if keepsLocal || e.isOriginal() || e.isCopy && hasOnlySettings {
+		isSettingsCopy := e.isCopy && hasOnlySettings
+		if keepsLocal || e.isOriginal() || isSettingsCopy {
 			continue
 		}
 		hasCopies = true
@@ -357,7 +361,8 @@ func (s *Service) Subscribers(ctx context.Context, topics []string) (map[string]
 	}
 	found, err := collectGroups(ctx, s, func(shard *Shard, id string) (subscription, bool) {
 		g := shard.groups[id]
-		if g.size() == 0 || g.groupType() == Classic && g.protocolType() != "consumer" {
+		switch {
+		case g.size() == 0, g.groupType() == Classic && g.protocolType() != "consumer":
 			return subscription{}, false
 		}
 		isOther := func(topic string) bool { return !g.subscribed(topic) }
@@ -394,10 +399,13 @@ func (s *Service) LimitMirrored(ctx context.Context, all []Limit) error {
 	for _, g := range groups {
 		beyond, starts := Saved{Group: g.Group}, map[common.Partition]int64{}
 		for _, o := range g.Offsets {
-			if limit, ok := limits[o.partition()]; ok && (o.Offset > limit.Offset || g.IsShare && limit.IsTruncated) {
+			limit, ok := limits[o.partition()]
+			isTruncatedShare := g.IsShare && limit.IsTruncated
+			if ok && (o.Offset > limit.Offset || isTruncatedShare) {
 				o.Offset = min(o.Offset, limit.Offset)
 				o.LeaderEpoch = kafka.NoLeaderEpoch
-				beyond.Offsets, starts[o.partition()] = append(beyond.Offsets, o), int64(o.Offset)
+				beyond.Offsets = append(beyond.Offsets, o)
+				starts[o.partition()] = int64(o.Offset)
 			}
 		}
 		if !g.IsShare {
@@ -420,7 +428,8 @@ func (s *Service) LimitMirrored(ctx context.Context, all []Limit) error {
 func (s *Service) RestoreMirrored(ctx context.Context, saved Saved) error {
 	if !saved.IsShare {
 		return s.rewriteOffsets(ctx, saved, func(e *offsetEdit) bool {
-			e.next.IsMirrored, e.next.CommitTimestamp = false, e.topic.SinceMs-1 // The commit precedes the copy.
+			e.next.IsMirrored = false
+			e.next.CommitTimestamp = e.topic.SinceMs - 1 // The commit precedes the copy.
 			return !e.exists || e.old.TopicID != e.next.TopicID
 		})
 	}

@@ -72,7 +72,8 @@ func (s *Service) describeGroups(ctx context.Context, ids []string, version int1
 		}
 		for _, id := range idsOf[i] {
 			d := kmsg.NewDescribeGroupsResponseGroup()
-			d.Group, d.ErrorCode = id, s.clientError(kmsg.DescribeGroups, err).Code
+			d.Group = id
+			d.ErrorCode = s.clientError(kmsg.DescribeGroups, err).Code
 			described = append(described, d)
 		}
 	}
@@ -152,7 +153,8 @@ func (s *Service) deleteGroups(ctx context.Context, ids []string) []kmsg.DeleteG
 		}
 		for _, id := range idsOf[i] {
 			d := kmsg.NewDeleteGroupsResponseGroup()
-			d.Group, d.ErrorCode = id, s.clientError(kmsg.DeleteGroups, err).Code
+			d.Group = id
+			d.ErrorCode = s.clientError(kmsg.DeleteGroups, err).Code
 			responses = append(responses, d)
 		}
 	}

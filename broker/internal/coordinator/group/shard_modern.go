@@ -190,7 +190,8 @@ func (g modernGroup) validateCommit(c common.Commit) error {
 
 func (g modernGroup) validateDelete() *kerr.Error {
 	shared, ok := g.Group.(*share.Group)
-	if !g.isEmpty() || ok && shared.HasState() {
+	switch {
+	case !g.isEmpty(), ok && shared.HasState():
 		// A share group cannot be deleted while it has share partition state. On this error, Service.deleteShareGroup
 		// deletes that state and retries.
 		return kerr.NonEmptyGroup

@@ -28,7 +28,8 @@ func (s *Shard) validateCommit(id string, c common.Commit, records []Record) err
 		}
 	}
 	// Older request versions support only the error codes of classic groups.
-	recent := c.Version >= 9 || c.Transactional && c.Version >= 6
+	isRecentTxnCommit := c.Transactional && c.Version >= 6
+	recent := c.Version >= 9 || isRecentTxnCommit
 	switch g := s.groups[id]; {
 	case g != nil:
 		err := g.validateCommit(c)
@@ -84,7 +85,8 @@ func (s *Shard) commitTxnOffsets(
 // validateFetch checks the member ID and epoch of an OffsetFetch request, if it has them.
 func (s *Shard) validateFetch(req *kmsg.OffsetFetchRequestGroup) error {
 	g, ok := s.groups[req.Group].(modernGroup)
-	if !ok || !g.Kind().CommitsOffsets || req.MemberID == nil && req.MemberEpoch < 0 {
+	hasNoMember := req.MemberID == nil && req.MemberEpoch < 0
+	if !ok || !g.Kind().CommitsOffsets || hasNoMember {
 		return nil
 	}
 	return g.ValidateFetch(*cmp.Or(req.MemberID, new(string)), req.MemberEpoch)
@@ -160,7 +162,7 @@ func offsetFetchResponse(group string, topics []topicOffsets) kmsg.OffsetFetchRe
 			switch {
 			case t.unstable[partition]:
 				rp.ErrorCode = kerr.UnstableOffsetCommit.Code
-			case !ok || !c.TopicID.IsZero() && !kafka.UUID(t.TopicID).IsZero() && c.TopicID != t.TopicID:
+			case !ok, !c.TopicID.IsZero() && !kafka.UUID(t.TopicID).IsZero() && c.TopicID != t.TopicID:
 				// The group has no committed offset for the partition, or the offset belongs to a deleted topic with
 				// the same name.
 			default:

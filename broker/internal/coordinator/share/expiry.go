@@ -85,10 +85,13 @@ func (s *expiryScan) split(data []byte) (hasExpired bool) {
 		if at < s.from {
 			return true
 		}
-		expired := s.maxAgeMs > 0 && timestamp >= 0 && timestamp <= s.nowMs-s.maxAgeMs ||
-			s.usesHeader && s.hasPassed(header)
+		expired := s.maxAgeMs > 0 && timestamp >= 0 && timestamp <= s.nowMs-s.maxAgeMs
+		if !expired && s.usesHeader {
+			expired = s.hasPassed(header)
+		}
 		// An expired part must not include offsets that compaction has removed, because it is counted.
-		if last == nil || last.Expired != expired || expired && last.End != at {
+		followsGap := expired && last != nil && last.End != at
+		if last == nil || last.Expired != expired || followsGap {
 			s.parts = append(s.parts, sharepartition.LogBatch{First: at, Expired: expired})
 			last = &s.parts[len(s.parts)-1]
 			hasExpired = hasExpired || expired

@@ -92,11 +92,15 @@ func (s *Service) fetchPartitions(sn *session, req *Request) []fetchPartition {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	sources = slices.DeleteFunc(sources, func(src fetchPartition) bool {
-		return sn.byName[src.entry.Partition] != src.entry || src.err == nil && !req.Fetch.mayAcquire()
+		if sn.byName[src.entry.Partition] != src.entry {
+			return true
+		}
+		return src.err == nil && !req.Fetch.mayAcquire()
 	})
 	for i := range sources {
 		src, e := &sources[i], sources[i].entry
-		if src.err != nil || e.p != nil && e.p.ctx.Err() != nil {
+		switch {
+		case src.err != nil, e.p != nil && e.p.ctx.Err() != nil:
 			e.dropLocked()
 		}
 		if src.err == nil && e.p == nil {
@@ -148,7 +152,8 @@ func (f *fetchState) tryAcquire() bool {
 		return f.failed
 	}
 	f.forEachAvailable(f.acquireLocked)
-	return f.gotRecords || f.failed || f.ready && f.MinBytes <= 0
+	mayReturnEmpty := f.ready && f.MinBytes <= 0
+	return f.gotRecords || f.failed || mayReturnEmpty
 }
 
 // hasEnough reports whether the fetch can stop waiting. That is the case if MinBytes are available, or if one of its

@@ -44,7 +44,8 @@ func (p *partition) load(tickets int) error {
 			return err
 		}
 		core = sharepartition.New(time.Now(), settings, stored)
-		p.storedStart, p.storedEnd = stored.StartOffset, stored.End()
+		p.storedStart = stored.StartOffset
+		p.storedEnd = stored.End()
 		p.storedComplete = countComplete(stored)
 		p.Stats.LoadTime.Observe(time.Since(startTime))
 	}

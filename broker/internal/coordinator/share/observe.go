@@ -23,7 +23,8 @@ func (s *Service) Observe(
 ) map[kafka.TopicPartition]*observed.Queue {
 	queues := map[kafka.TopicPartition]*observed.Queue{}
 	for _, p := range s.Snapshot() {
-		if p.Group != group || !p.HasSessions && p.Acquired == 0 {
+		isInUse := p.HasSessions || p.Acquired != 0
+		if p.Group != group || !isInUse {
 			continue
 		}
 		age := time.Since(p.LoadedAt)

@@ -247,7 +247,8 @@ func (p *partition) save() error {
 		return err
 	}
 	p.reportSkips(skips)
-	p.storedStart, p.storedEnd = update.StartOffset, max(p.storedEnd, update.End())
+	p.storedStart = update.StartOffset
+	p.storedEnd = max(p.storedEnd, update.End())
 	p.storedComplete = update.DeliveryCompleteCount
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -270,7 +271,8 @@ func (p *partition) scheduleWork(timer *time.Timer) (idle, hasDeadline bool) {
 	defer p.mu.Unlock()
 	core, summary := p.core, p.core.Summary()
 	hasDeadline = !summary.NextExpiry.IsZero()
-	if now := time.Now(); !p.nextExpiry.After(now) || hasDeadline && summary.NextExpiry.Before(p.nextExpiry) {
+	expiresSooner := hasDeadline && summary.NextExpiry.Before(p.nextExpiry)
+	if now := time.Now(); !p.nextExpiry.After(now) || expiresSooner {
 		p.nextExpiry = summary.NextExpiry
 		if hasDeadline {
 			timer.Reset(p.nextExpiry.Sub(now))

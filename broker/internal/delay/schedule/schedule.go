@@ -100,7 +100,8 @@ func (s *Schedule) Commit(next kafka.Offset, epoch kafka.LeaderEpoch) error {
 		// Receipts are usually for the first records, and one scan is much faster than a lookup of each key. Its result
 		// is outdated if this loop has already changed the key.
 		old := first[u.upTo]
-		if old == nil || u.upTo == u.offset || i > 0 && bytes.Equal(u.id, s.updates[i-1].id) {
+		switch {
+		case old == nil, u.upTo == u.offset, i > 0 && bytes.Equal(u.id, s.updates[i-1].id):
 			old = s.store.Get(u.id)
 		}
 		s.update(u, old)
@@ -148,7 +149,8 @@ func (s *Schedule) apply(r *record.Record, offset kafka.Offset, appendMs int64) 
 	case r.Value != nil:
 		var times queueheader.Times
 		times, err = queueheader.Parse(r.Headers, appendMs)
-		u.at, s.buffer = timeKey(max(times.Due, appendMs), offset), appendMessage(s.buffer, r)
+		u.at = timeKey(max(times.Due, appendMs), offset)
+		s.buffer = appendMessage(s.buffer, r)
 		s.store.Set(u.at, s.buffer)
 	}
 	u.id = identity(r.Key, u.upTo)

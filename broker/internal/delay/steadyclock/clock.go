@@ -74,7 +74,8 @@ func (c *Clock) Read() Reading {
 		step = slept // Go's monotonic clock stops while the machine is suspended.
 		c.slept += slept
 	}
-	c.base, r.Steady = c.base.Add(step), r.Steady.Add(step)
+	c.base = c.base.Add(step)
+	r.Steady = r.Steady.Add(step)
 	return r
 }
 

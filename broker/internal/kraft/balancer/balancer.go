@@ -146,12 +146,13 @@ func (b *Balancer) observePartition(key partitionKey, before, after *metadata.Pa
 	case (before.Leader == kafka.NoNode) != (after.Leader == kafka.NoNode):
 		b.outdated = true
 	case slices.Equal(before.Replicas, after.Replicas) && before.IsReassigning() == after.IsReassigning():
-	case proposed || before.MoveReason != metadata.NoMoveReason && slices.Equal(after.Replicas, targetOf(before)):
+	case proposed, before.MoveReason != metadata.NoMoveReason && slices.Equal(after.Replicas, targetOf(before)):
 		if !proposed {
 			b.accountForMove(key, before)
 		}
 		// The next plan may have more to do, such as the leader changes that follow the last copy.
-		b.outdated = b.outdated || len(b.plan.queue) == 0 && len(b.index.moving) == 0
+		isPlanDone := len(b.plan.queue) == 0 && len(b.index.moving) == 0
+		b.outdated = b.outdated || isPlanDone
 	default:
 		b.restingUntil[key] = time.Time{}
 		b.outdated = true

@@ -80,7 +80,7 @@ func (b *Balancer) updateBrokers(now time.Time) {
 			b.brokersChangedAt = now
 		}
 		switch isOffline := !b.brokerState(id).offlineSince.IsZero(); {
-		case brokers[i].decommissioning || isOffline && b.index.replicas[id] == 0:
+		case brokers[i].decommissioning, isOffline && b.index.replicas[id] == 0:
 		case isOffline:
 			offline++
 			remaining++
@@ -143,7 +143,9 @@ func (b *Balancer) examine(now time.Time, id kafka.NodeID) broker {
 		!hasLasted(state.unreadySince, now, graceTime)
 	for i := range state.disks {
 		state.disks[i].updateFull(b.settings.DiskMaxPercent)
-		v.full = v.full || online && state.disks[i].full
+		if online && state.disks[i].full {
+			v.full = true
+		}
 	}
 	return v
 }

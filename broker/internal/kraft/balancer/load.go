@@ -73,7 +73,8 @@ func (d *disk) excess(percent int) int64 {
 }
 
 func (d *disk) updateFull(maxPercent int) {
-	d.full = d.excess(maxPercent) > 0 || d.full && d.excess(maxPercent-reliefMargin) > 0
+	awaitsRelief := d.full && d.excess(maxPercent-reliefMargin) > 0
+	d.full = d.excess(maxPercent) > 0 || awaitsRelief
 }
 
 // Heartbeat records a heartbeat of a registered broker. supported and report are the results of loadreport.Extract. It

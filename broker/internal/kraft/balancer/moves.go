@@ -102,7 +102,8 @@ func (b *Balancer) startMoves(now time.Time) []Action {
 		}
 		topic := b.image.TopicByID(s.key.topicID)
 		partition := topic.Partition(s.key.id)
-		if !b.isReady(s, partition) || s.target != kafka.NoNode && used[partition.Leader] >= capacity {
+		switch {
+		case !b.isReady(s, partition), s.target != kafka.NoNode && used[partition.Leader] >= capacity:
 			return false
 		}
 		if s.target != kafka.NoNode {

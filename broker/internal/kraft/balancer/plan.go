@@ -49,8 +49,10 @@ type planner struct {
 func (b *Balancer) makePlan(now time.Time, mode string) plan {
 	p := &planner{balancer: b, draining: map[kafka.NodeID]metadata.MoveReason{}}
 	on := mode != config.BalancerOff
-	hasWork := mode == config.BalancerContinuous ||
-		on && (b.index.rackViolations > 0 || len(b.image.BrokersAwaitingShare()) > 0)
+	hasWork := mode == config.BalancerContinuous
+	if on && !hasWork {
+		hasWork = b.index.rackViolations > 0 || len(b.image.BrokersAwaitingShare()) > 0
+	}
 	for _, v := range b.brokers {
 		switch {
 		case v.decommissioning:
@@ -60,7 +62,9 @@ func (b *Balancer) makePlan(now time.Time, mode string) plan {
 		case v.outage && on:
 			p.result.stalls.addBroker(metadata.MoveMissingBroker, v.id, manyMissing, b.index.replicas[v.id])
 		}
-		hasWork = hasWork || v.full && on || p.draining[v.id] != metadata.NoMoveReason && b.index.replicas[v.id] > 0
+		needsRelief := v.full && on
+		mustDrain := p.draining[v.id] != metadata.NoMoveReason && b.index.replicas[v.id] > 0
+		hasWork = hasWork || needsRelief || mustDrain
 	}
 	if !hasWork {
 		return p.result
@@ -140,7 +144,8 @@ func (p *planner) checkFixed(topic string, id int32, partition *metadata.Partiti
 func (b *Balancer) isExcluded(topic string) bool {
 	return slices.ContainsFunc(b.settings.ExcludeTopics, func(pattern string) bool {
 		prefix, isPrefix := strings.CutSuffix(pattern, "*")
-		return topic == pattern || isPrefix && strings.HasPrefix(topic, prefix)
+		matchesPrefix := isPrefix && strings.HasPrefix(topic, prefix)
+		return topic == pattern || matchesPrefix
 	})
 }
 
@@ -165,7 +170,8 @@ func (p *planner) add(reason metadata.MoveReason, changes []placement.Change) {
 			target: kafka.NoNode,
 		}
 		if added := change.Added(); len(added) > 0 {
-			s.target, s.bytes = kafka.NodeID(added[0]), p.balancer.loads.of(s.key).size
+			s.target = kafka.NodeID(added[0])
+			s.bytes = p.balancer.loads.of(s.key).size
 		}
 		p.result.queue = append(p.result.queue, s)
 		p.result.queuedBytes += s.bytes

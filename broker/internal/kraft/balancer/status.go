@@ -64,7 +64,8 @@ func (b *Balancer) Status(now time.Time, image *metadata.Image) operations.Balan
 	status := operations.BalancerStatus{Moves: []operations.BalancerMove{}, Stalls: b.Stalls(now, image)}
 	if b.index == nil {
 		settings := b.resolveSettings()
-		status.Mode, status.State = settings.Mode, stateOf(&status, settings, false)
+		status.State = stateOf(&status, settings, false)
+		status.Mode = settings.Mode
 		return status
 	}
 	for key, partition := range b.index.moving {

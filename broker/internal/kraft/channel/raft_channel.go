@@ -445,7 +445,8 @@ func snapshotPart(resp *kmsg.FetchSnapshotResponse, position int64) (*kmsg.Fetch
 	if err := kerr.ErrorForCode(part.ErrorCode); err != nil {
 		return nil, err
 	}
-	if part.Position != position || len(part.Bytes) == 0 && position < part.Size {
+	endsEarly := len(part.Bytes) == 0 && position < part.Size
+	if part.Position != position || endsEarly {
 		return nil, fmt.Errorf("received %d bytes at position %d of %d, but requested position %d",
 			len(part.Bytes), part.Position, part.Size, position)
 	}

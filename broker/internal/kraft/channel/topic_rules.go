@@ -48,7 +48,10 @@ func (l *Local) withTopicRules(op quorum.Operation, caller Caller, req kmsg.Requ
 // isNode reports whether a node sends the request for itself. A request of another node arrives on a controller
 // listener without an envelope. A client that sends such a request with CLUSTER_ACTION counts as a node too. It gains
 // nothing by that, because the permission also lets it send an envelope with any principal.
-func (c Caller) isNode() bool { return c.Principal == "" || c.IsDirect && c.HasClusterAction }
+func (c Caller) isNode() bool {
+	isOtherNode := c.IsDirect && c.HasClusterAction
+	return c.Principal == "" || isOtherNode
+}
 
 // author returns the caller as the author of a setting.
 func (c Caller) author() config.Author {

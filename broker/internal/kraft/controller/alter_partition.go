@@ -171,7 +171,8 @@ func (c *Core) checkAlterPartition(
 	}
 	for _, member := range isr {
 		b := c.image.Broker(kafka.NodeID(member.BrokerID))
-		if b == nil || !b.IsActive() || member.BrokerEpoch != -1 && member.BrokerEpoch != int64(b.Epoch) {
+		switch {
+		case b == nil, !b.IsActive(), member.BrokerEpoch != -1 && member.BrokerEpoch != int64(b.Epoch):
 			return kerr.IneligibleReplica
 		}
 	}

@@ -31,7 +31,10 @@ func (c *Core) partitionChanges(change leadershipChange, partitions []topicParti
 	live := func(id kafka.NodeID) bool { return !leaves(id) && (slices.Contains(change.add, id) || c.isActive(id)) }
 	// A broker whose successor waits to register would leave the ELR soon anyway. Doing that now saves a record.
 	hasCrashed := func(id kafka.NodeID) bool {
-		return slices.Contains(change.unclean, id) || c.hasCrashed(id) && !live(id)
+		if slices.Contains(change.unclean, id) {
+			return true
+		}
+		return c.hasCrashed(id) && !live(id)
 	}
 	var records []metadata.Record
 	for _, partition := range partitions {

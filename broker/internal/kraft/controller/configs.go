@@ -36,7 +36,9 @@ type configChange struct {
 // (KAFKA-14136).
 func (change *configChange) set(name string, value *string) {
 	current, ok := change.existing[name]
-	same := value == nil && !ok || value != nil && ok && *value == current
+	staysUnset := value == nil && !ok
+	keepsValue := value != nil && ok && *value == current
+	same := staysUnset || keepsValue
 	if same && change.resource.Type != metadata.ResourceBroker {
 		return
 	}

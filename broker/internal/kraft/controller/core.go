@@ -141,7 +141,8 @@ func (c *Core) ClusterID() string { return c.options.ClusterID }
 // Load replaces the metadata with the image and discards all soft state. Call it at startup, after installing a
 // snapshot, and after losing the leadership.
 func (c *Core) Load(image *metadata.Image) {
-	c.image, c.index = image, newPartitionIndex(image)
+	c.image = image
+	c.index = newPartitionIndex(image)
 	c.active = false
 	c.brokers = map[kafka.NodeID]*brokerState{}
 	c.resetBalancer()

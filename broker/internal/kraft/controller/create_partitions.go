@@ -96,7 +96,8 @@ func (c *Core) createPartitions(t *kmsg.CreatePartitionsRequestTopic) ([]metadat
 	epoch := c.firstLeaderEpoch(topic)
 	for i, a := range assignments {
 		r := c.newPartitionRecord(topic.ID, int32(have+i), a)
-		r.LeaderEpoch, records[i] = epoch, r
+		r.LeaderEpoch = epoch
+		records[i] = r
 	}
 	return records, nil
 }

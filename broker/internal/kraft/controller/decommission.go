@@ -90,7 +90,8 @@ func (c *Core) AlterDecommissions(now time.Time, req operations.DecommissionRequ
 func (c *Core) selectDecommissions(req operations.DecommissionRequest) (start, cancel []kafka.NodeID, err error) {
 	known := sortedSet(append(c.knownNodes(), c.hosts()...))
 	if len(req.Keep) == 0 {
-		start, cancel = sortedSet(nodeIDs(req.Start)), sortedSet(nodeIDs(req.Cancel))
+		start = sortedSet(nodeIDs(req.Start))
+		cancel = sortedSet(nodeIDs(req.Cancel))
 		for _, id := range start {
 			switch {
 			case !slices.Contains(known, id):

@@ -149,7 +149,8 @@ func (c *Core) voteStall(now time.Time, id kafka.NodeID) (stall operations.Decom
 	// A voter that has been admitted to stop still looks healthy, but cannot be relied on.
 	admitted := c.image.StopAdmission()
 	unavailable := filter(remaining, func(voter kafka.NodeID) bool {
-		return !c.isVoterCaughtUp(now, voter) || admitted != nil && admitted.NodeID == voter
+		isAdmittedToStop := admitted != nil && admitted.NodeID == voter
+		return !c.isVoterCaughtUp(now, voter) || isAdmittedToStop
 	})
 	switch {
 	case len(remaining) == 0:

@@ -203,7 +203,8 @@ func (c *Core) checkPartitionsWithout(id kafka.NodeID, d *operations.StopDecisio
 	var awaited []kafka.NodeID
 	for _, p := range c.partitionsOf(roleReplica, id) {
 		isAdding := slices.Contains(p.AddingReplicas, id)
-		if p.Leader == kafka.NoNode || !slices.Contains(p.ISR, id) && !isAdding {
+		switch {
+		case p.Leader == kafka.NoNode, !slices.Contains(p.ISR, id) && !isAdding:
 			continue
 		}
 		isr := without(p.ISR, id)

@@ -216,10 +216,11 @@ func (c *Core) changeMirroredTopic(
 ) ([]metadata.Record, error) {
 	name := change.Name
 	topic, old := c.image.Topic(name), c.image.MirroredTopic(name)
+	keepsRewinding := old.State == mirrortag.Truncating && old.RewindsGroups
 	next := metadata.MirroredTopic{
 		Mirror: mirror.Spec.Name, TopicID: change.SeenID.String(), SourceID: cmp.Or(change.SourceID, old.SourceID),
 		State: change.State, SinceMs: max(now.UnixMilli(), old.SinceMs+1, mirror.SourceChangedMs+1),
-		RewindsGroups: change.RewindsGroups || old.State == mirrortag.Truncating && old.RewindsGroups,
+		RewindsGroups: change.RewindsGroups || keepsRewinding,
 	}
 	switch current := c.image.NewMirroredTopicChange(name, ""); {
 	case current.SeenID != change.SeenID || current.SeenSinceMs != change.SeenSinceMs,
@@ -277,8 +278,9 @@ func (c *Core) updateMirrorDetails(
 	now time.Time, state metadata.MirroredTopic, change *metadata.MirroredTopicChange,
 ) []metadata.Record {
 	topic := c.image.Topic(change.Name)
-	if topic == nil || len(change.Gaps)+len(change.Partitions) == 0 && !change.HasRestoredOffsets &&
-		len(change.SourceEpochs) <= topic.NumPartitions() {
+	hasDetails := len(change.Gaps)+len(change.Partitions) > 0 || change.HasRestoredOffsets
+	switch {
+	case topic == nil, !hasDetails && len(change.SourceEpochs) <= topic.NumPartitions():
 		return nil
 	}
 	d := c.image.MirrorDetails(change.Name)

@@ -255,7 +255,10 @@ func (p *partitionChange) electLeader() (leader kafka.NodeID, unclean bool) {
 
 // isEligible reports whether the replica has all committed records and may lead.
 func (p *partitionChange) isEligible(replica kafka.NodeID) bool {
-	inSync := slices.Contains(p.isr, replica) || len(p.isr) == 0 && slices.Contains(p.elr, replica)
+	inSync := slices.Contains(p.isr, replica)
+	if len(p.isr) == 0 {
+		inSync = slices.Contains(p.elr, replica)
+	}
 	return inSync && p.canLead(replica)
 }
 
@@ -265,7 +268,8 @@ func (p *partitionChange) setELR(r *metadata.PartitionChangeRecord) {
 	if leader == metadata.LeaderUnchanged {
 		leader = p.partition.Leader
 	}
-	if !p.elrEnabled || !p.core.image.ELREnabled() && leader != kafka.NoNode {
+	switch {
+	case !p.elrEnabled, !p.core.image.ELREnabled() && leader != kafka.NoNode:
 		p.elr = nil
 		p.lastKnownELR = nil
 		p.formerISR = nil
@@ -322,8 +326,9 @@ func (p *partitionChange) completeReassignment() {
 	}
 	isr := without(p.isr, p.removing...)
 	replicas := without(p.replicas, p.removing...)
-	if len(isr) == 0 || len(replicas) == 0 || !containsAll(isr, p.adding) ||
-		len(p.adding) < len(p.removing) && !containsAll(isr, replicas) {
+	switch {
+	case len(isr) == 0, len(replicas) == 0, !containsAll(isr, p.adding),
+		len(p.adding) < len(p.removing) && !containsAll(isr, replicas):
 		return
 	}
 	p.isr = isr

@@ -73,7 +73,8 @@ func (r *rack) next(round int) (kafka.NodeID, bool) {
 func newPlacer(random *rand.Rand, image *metadata.Image) *placer {
 	p := &placer{random: random}
 	for b := range image.Brokers() {
-		if b.InControlledShutdown && !b.Fenced || !image.AcceptsReplicas(b) {
+		isShuttingDown := b.InControlledShutdown && !b.Fenced
+		if isShuttingDown || !image.AcceptsReplicas(b) {
 			continue
 		}
 		r := p.rack(b.Rack)

@@ -206,11 +206,15 @@ func (p *partitionChange) giveUpLostLog() {
 	if chosen == kafka.NoNode {
 		return
 	}
-	mayStartEmpty := p.acceptsEmptyLog || isAllLost && len(p.replicas) > 1
+	hasLostAllCopies := isAllLost && len(p.replicas) > 1
+	mayStartEmpty := p.acceptsEmptyLog || hasLostAllCopies
 	if r.isDisplaced(chosen) || mayStartEmpty {
 		p.directories[chosen] = kafka.UnassignedDirectory
 		p.lastResort = chosen
-		p.isr, p.elr, p.uncleanShutdown = nil, nil, p.replicas // The election must count as unclean.
+		// The election must count as unclean.
+		p.isr = nil
+		p.elr = nil
+		p.uncleanShutdown = p.replicas
 	}
 }
 
@@ -291,7 +295,10 @@ func (r *recovery) longestLog(candidates []kafka.NodeID) kafka.NodeID {
 	for _, id := range filter(candidates, r.isOpen) {
 		if best == kafka.NoNode {
 			best = id
-		} else if order := r.report(id).Compare(r.report(best)); order > 0 || order == 0 && !r.canLead(best) {
+			continue
+		}
+		switch order := r.report(id).Compare(r.report(best)); {
+		case order > 0, order == 0 && !r.canLead(best):
 			best = id
 		}
 	}
@@ -382,7 +389,8 @@ func (c *Core) applyLogReports(now time.Time, id kafka.NodeID, batch logreport.B
 func (c *Core) dropOutdatedReports(change metadata.TopicChange) {
 	for _, id := range change.Partitions {
 		before, after := partitionOrNil(change.Old, id), partitionOrNil(change.New, id)
-		if before == nil || after != nil && after.PartitionEpoch == before.PartitionEpoch {
+		keepsEpoch := before != nil && after != nil && after.PartitionEpoch == before.PartitionEpoch
+		if before == nil || keepsEpoch {
 			continue
 		}
 		for _, broker := range before.Replicas {

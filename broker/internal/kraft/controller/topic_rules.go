@@ -59,7 +59,8 @@ func (c *Core) currentTopicRules() *config.TopicRules {
 // checkTopicRules returns POLICY_VIOLATION if a rule forbids the change of a topic. before is nil for a new topic.
 func (c *Core) checkTopicRules(before *config.TopicState, after config.TopicState) error {
 	check := c.ruleCheck
-	if check == nil || check.IsService && kafka.IsControlTopic(after.Name) {
+	isExempt := check != nil && check.IsService && kafka.IsControlTopic(after.Name)
+	if check == nil || isExempt {
 		return nil
 	}
 	// Any client can cause the creation of an internal topic, for example with a Metadata request.
@@ -100,7 +101,8 @@ func (c *Core) checkReplicaCount(topic *metadata.Topic, partition *metadata.Part
 	}
 	before := c.topicState(topic)
 	after := before
-	before.Replicas, after.Replicas = partition.ReplicationFactor(), replicas
+	before.Replicas = partition.ReplicationFactor()
+	after.Replicas = replicas
 	return c.checkTopicRules(&before, after)
 }
 

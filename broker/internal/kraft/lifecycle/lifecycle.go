@@ -520,7 +520,8 @@ func (l *Lifecycle) heartbeat(ctx context.Context) (*kmsg.BrokerHeartbeatRespons
 	}
 	req := kmsg.NewPtrBrokerHeartbeatRequest()
 	req.Version = req.MaxVersion()
-	req.BrokerID, req.BrokerEpoch = int32(l.o.NodeID), l.epoch.Load()
+	req.BrokerID = int32(l.o.NodeID)
+	req.BrokerEpoch = l.epoch.Load()
 	req.CurrentMetadataOffset = int64(l.o.Metadata.PublishedOffset())
 	// Read the metadata after its offset. The controller unregisters a running broker only after it has reported an
 	// offset that includes its decommission.

@@ -189,7 +189,8 @@ func (d *Detector) frozen(now time.Time, view View) []kafka.NodeID {
 		witnesses := 0
 		for _, voter := range view.Voters {
 			at, reported := d.suspicions[id].reportedAt[voter]
-			if voter == d.self || reported && now.Sub(at) <= reportRounds*d.round {
+			hasRecentReport := reported && now.Sub(at) <= reportRounds*d.round
+			if voter == d.self || hasRecentReport {
 				witnesses++
 			}
 		}

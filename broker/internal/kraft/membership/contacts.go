@@ -103,7 +103,8 @@ func (h candidateHandler) recordSender(req kmsg.Request) {
 			c = contact{id: kafka.NodeID(max(req.ReplicaID, req.ReplicaState.ID)), clusterID: *req.ClusterID}
 		}
 	}
-	if c.clusterID == "" || f.ClusterID != "" && c.clusterID != f.ClusterID {
+	switch {
+	case c.clusterID == "", f.ClusterID != "" && c.clusterID != f.ClusterID:
 		return
 	}
 	// Copy the cluster ID, because the string may point into the request's buffer.

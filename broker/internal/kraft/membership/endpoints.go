@@ -9,8 +9,8 @@ import (
 
 // KnowsOnlyItself reports whether the configuration is that of a controller and lists no other controller.
 func KnowsOnlyItself(b *config.Broker) bool {
-	bootstrapsFromItself := len(b.BootstrapServers) == 1 && len(b.OwnBootstrapServers) == 1
-	return b.IsController && (len(b.Voters) == 1 || len(b.Voters) == 0 && bootstrapsFromItself)
+	bootstrapsFromItself := len(b.Voters) == 0 && len(b.BootstrapServers) == 1 && len(b.OwnBootstrapServers) == 1
+	return b.IsController && (len(b.Voters) == 1 || bootstrapsFromItself)
 }
 
 // HasSeveralControllers reports whether the configuration lists more than one controller.

@@ -81,7 +81,8 @@ func (d *FailureDetector) FencesFrozenLeader(
 		}
 		for topic := range delta.Base().Topics() {
 			for _, p := range topic.Partitions() {
-				if p.Leader == id || before.Rack != nil && slices.Contains(p.ISR, id) && isDiskless(topic.Name) {
+				switch {
+				case p.Leader == id, before.Rack != nil && slices.Contains(p.ISR, id) && isDiskless(topic.Name):
 					return true
 				}
 			}

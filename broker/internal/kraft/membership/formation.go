@@ -114,7 +114,8 @@ func listeningTime(static *config.Static) time.Duration {
 		wait += 2 * b.ControllerQuorumElectionTimeout
 	}
 	addr, _ := netip.ParseAddr(host) // A host name yields the zero Addr, which is not a loopback address.
-	if port == 0 || strings.EqualFold(host, "localhost") || addr.IsLoopback() && static.ClusterID == "" {
+	isLoopbackWithoutID := addr.IsLoopback() && static.ClusterID == ""
+	if port == 0 || strings.EqualFold(host, "localhost") || isLoopbackWithoutID {
 		return 0
 	}
 	return wait

@@ -51,7 +51,8 @@ func (m *Member) MaintainVoter(ctx context.Context) error {
 	log := onceLog{}
 	for {
 		done, err := t.step(ctx)
-		if ctx.Err() != nil || done && t.awaitLossOfVote(ctx) != nil {
+		switch {
+		case ctx.Err() != nil, done && t.awaitLossOfVote(ctx) != nil:
 			return nil
 		}
 		if done {
@@ -138,7 +139,10 @@ func (t *voterTask) mayJoin() bool {
 // followOrJoin is the step of a controller whose log does not list it as a voter.
 func (t *voterTask) followOrJoin(ctx context.Context) error {
 	b := t.Config
-	joins := b.ControllerQuorumAutoJoinEnable || t.marked && t.mayJoin()
+	joins := b.ControllerQuorumAutoJoinEnable
+	if !joins && t.marked {
+		joins = t.mayJoin()
+	}
 	leader, _ := t.Quorum.Leader()
 	hasOwnID := func(v quorum.Voter) bool { return v.ID == b.NodeID }
 	if !joins && leader != kafka.NoNode && (!t.mayJoin() || !slices.ContainsFunc(t.Quorum.Voters(), hasOwnID)) {

@@ -60,7 +60,8 @@ func (c *controllerAddresses) learnLeader(id kafka.NodeID, host string, port int
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	was, _ := c.addressLocked(id)
-	c.leader, c.leaderAddress = id, kafka.HostPort(host, port)
+	c.leader = id
+	c.leaderAddress = kafka.HostPort(host, port)
 	return was != c.leaderAddress
 }
 

@@ -202,7 +202,8 @@ func (q *Quorum) announceVoters() error {
 			updated[i].Endpoints = q.o.Listeners
 		}
 	}
-	if q.conf.kraftVersion == 0 || q.conf.offset >= 0 && slices.EqualFunc(updated, q.conf.voters, equalVoters) {
+	switch {
+	case q.conf.kraftVersion == 0, q.conf.offset >= 0 && slices.EqualFunc(updated, q.conf.voters, equalVoters):
 		return nil
 	}
 	return q.proposeBatch(q.versionAndVotersBatch(q.conf.kraftVersion, updated))
@@ -228,7 +229,9 @@ func (q *Quorum) advanceJoin() {
 	}
 	caughtUp := false
 	q.node.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
-		caughtUp = caughtUp || id == raftIDOf(j.voter) && p.State == tracker.StateReplicate && p.Match >= j.target
+		if !caughtUp && id == raftIDOf(j.voter) {
+			caughtUp = p.State == tracker.StateReplicate && p.Match >= j.target
+		}
 	})
 	if !caughtUp || !q.canExecute() || q.isOffloading || !j.op.claimed.CompareAndSwap(false, true) {
 		return

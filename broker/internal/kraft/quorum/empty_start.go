@@ -49,7 +49,8 @@ func (q *Quorum) beginEmptyStart() error {
 	}
 	path := filepath.Join(q.dir, emptyStartFile)
 	marked, err := vfs.Exists(q.o.FS, path)
-	if err != nil || !marked && (v.kraftVersion > 0 || q.log.end.offset > 0) {
+	isNormalStart := !marked && (v.kraftVersion > 0 || q.log.end.offset > 0)
+	if err != nil || isNormalStart {
 		return err
 	}
 	q.emptyStart = &emptyStart{logEnds: map[uint64]logEnd{}}

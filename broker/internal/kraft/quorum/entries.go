@@ -81,7 +81,8 @@ func (q *Quorum) unpack(m *raftpb.Message) {
 		if n := int(b.LastOffsetDelta()); b.BaseOffset() != next || n < 0 || n >= len(b.Payload())/minRecordSize {
 			return
 		}
-		m.Entries, next = appendEntries(m.Entries, b), b.NextOffset()
+		m.Entries = appendEntries(m.Entries, b)
+		next = b.NextOffset()
 	}
 }
 

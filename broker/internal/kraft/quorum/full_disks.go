@@ -45,7 +45,8 @@ func MinPriorityOf(req *kmsg.FetchRequest) (p metadatalog.Priority) {
 // That status is the lowest metadatalog.Priority of records that the sender still has room to append. The field can be
 // reused for this because raft itself sets it only in rejections.
 func carriesMinPriority(m *raftpb.Message) bool {
-	return m.GetType() == raftpb.MsgHeartbeatResp || m.GetType() == raftpb.MsgAppResp && !m.GetReject()
+	acceptsAppend := m.GetType() == raftpb.MsgAppResp && !m.GetReject()
+	return m.GetType() == raftpb.MsgHeartbeatResp || acceptsAppend
 }
 
 // fullDisks tracks the other nodes that have reported a full metadata log disk. For each node, it holds the lowest

@@ -82,7 +82,8 @@ func (q *Quorum) contradicts(m *raftpb.Message, checksum []byte) bool {
 	differs := q.contradictsCommitted(m.GetIndex(), m.GetLogTerm())
 	if len(checksum) == 4 {
 		crc, ok := q.checksumAt(m.GetIndex(), m.GetLogTerm())
-		differs = differs || ok && crc != binary.BigEndian.Uint32(checksum)
+		hasOtherChecksum := ok && crc != binary.BigEndian.Uint32(checksum)
+		differs = differs || hasOtherChecksum
 	}
 	if differs || len(m.GetEntries()) == 0 {
 		return differs
@@ -90,7 +91,8 @@ func (q *Quorum) contradicts(m *raftpb.Message, checksum []byte) bool {
 	b := record.Batch(m.GetEntries()[0].GetData())
 	index := uint64(b.BaseOffset()) + 1
 	crc, ok := q.checksumAt(index, uint64(b.LeaderEpoch()))
-	return ok && crc != b.CRC() || q.contradictsCommitted(index, uint64(b.LeaderEpoch()))
+	hasOtherBatch := ok && crc != b.CRC()
+	return hasOtherBatch || q.contradictsCommitted(index, uint64(b.LeaderEpoch()))
 }
 
 // contradictsCommitted reports whether this node knows that the record with an index was committed with another term.
@@ -99,7 +101,10 @@ func (q *Quorum) contradictsCommitted(index, term uint64) bool {
 		return term > uint64(q.log.floor.epoch)
 	}
 	epoch, ok := q.log.epochOf(index)
-	isCommitted := index <= max(uint64(q.committed), q.log.floor.index()) || index == 1 && q.hasHistory()
+	isCommitted := index <= max(uint64(q.committed), q.log.floor.index())
+	if !isCommitted && index == 1 {
+		isCommitted = q.hasHistory()
+	}
 	return ok && index > 0 && isCommitted && uint64(epoch) != term
 }
 
@@ -115,7 +120,8 @@ func contradictsImage(own, leader *metadata.Image) bool {
 		if later == nil || kafka.Offset(earlier.Epoch) > own.Offset() {
 			continue
 		}
-		if later.Epoch < earlier.Epoch || later.Epoch == earlier.Epoch && later.IncarnationID != earlier.IncarnationID {
+		isEpochReused := later.Epoch == earlier.Epoch && later.IncarnationID != earlier.IncarnationID
+		if later.Epoch < earlier.Epoch || isEpochReused {
 			return true
 		}
 	}

@@ -83,8 +83,11 @@ func (q *Quorum) restartRaft() error {
 	q.onLeaderChange(raft.SoftState{RaftState: raft.StateFollower})
 	q.dynamicPeers = nil
 	q.logger.Info("The kraft.version of the metadata quorum has changed", "kraft.version", q.conf.kraftVersion)
-	if err := q.newRaftNode(); err != nil || !wasLeader && !q.isOnlyVoter() {
+	if err := q.newRaftNode(); err != nil {
 		return err
+	}
+	if !wasLeader && !q.isOnlyVoter() {
+		return nil
 	}
 	return q.node.Campaign()
 }

@@ -88,7 +88,8 @@ func (q *Quorum) learners() (ids []uint64) {
 func (q *Quorum) expireLearners() {
 	for _, id := range q.learners() {
 		joins := q.joining != nil && raftIDOf(q.joining.voter) == id
-		if !q.elected || !joins && q.o.Now().Sub(q.lastHeard[id]) > learnerExpiry*q.o.ElectionTimeout {
+		switch {
+		case !q.elected, !joins && q.o.Now().Sub(q.lastHeard[id]) > learnerExpiry*q.o.ElectionTimeout:
 			q.applyChange(raftpb.ConfChangeRemoveNode, id)
 			delete(q.lastHeard, id)
 			delete(q.caughtUp, id)

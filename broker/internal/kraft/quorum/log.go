@@ -178,7 +178,8 @@ func (l *metadataLog) read(from, to kafka.Offset, maxBytes uint64) (found []reco
 		}
 		for _, b := range batches {
 			size += uint64(len(b))
-			if from >= to || len(found) > 0 && size > maxBytes {
+			exceedsLimit := len(found) > 0 && size > maxBytes
+			if from >= to || exceedsLimit {
 				return found, nil
 			}
 			found = append(found, b)

@@ -462,7 +462,10 @@ func (q *Quorum) handleNextReady(ctx context.Context) error {
 
 // isTransient reports whether an error of the metadata log is temporary, such as a full disk.
 func (q *Quorum) isTransient(err error) bool {
-	return vfs.IsTransient(err) || isDiskFull(err) && q.log.records.Failure() == nil
+	if vfs.IsTransient(err) {
+		return true
+	}
+	return isDiskFull(err) && q.log.records.Failure() == nil
 }
 
 // failAll fails all outstanding operations when the loop ends.

@@ -56,7 +56,8 @@ func (o *observers) recordFetch(
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	status, known := o.byNode[node]
-	if node < 0 || !known && len(o.byNode) >= maxObservers {
+	exceedsLimit := !known && len(o.byNode) >= maxObservers
+	if node < 0 || exceedsLimit {
 		return
 	}
 	if o.byNode == nil {

@@ -73,7 +73,9 @@ func (g *Gate) Wait(ctx context.Context) {
 		case err == nil:
 			lastResponse = time.Now()
 			obstacles = strings.Join(d.Obstacles, "; ")
-			if since := time.Since(loggedAt); since >= repeatInterval || since >= logInterval && obstacles != logged {
+			since := time.Since(loggedAt)
+			mustLogChange := since >= logInterval && obstacles != logged
+			if since >= repeatInterval || mustLogChange {
 				loggedAt = lastResponse
 				logged = obstacles
 				g.Logger.Info("Waiting until it is safe to stop", "reason", obstacles,

@@ -162,7 +162,10 @@ func (s *Store) RecordCommit(h Header, image *metadata.Image, size int64) {
 	s.size += size
 	now := s.o.Now()
 	byTime := s.o.Interval > 0 && now.Sub(s.since) >= s.o.Interval
-	if s.due != nil || image.InTransaction() || s.size < s.bytesBetweenLocked() && !byTime {
+	if s.due != nil || image.InTransaction() {
+		return
+	}
+	if s.size < s.bytesBetweenLocked() && !byTime {
 		return
 	}
 	s.due = &pendingSnapshot{h, image}

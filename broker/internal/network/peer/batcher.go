@@ -92,8 +92,9 @@ func (c *Batcher[K, Item, Result]) takeBatch(to kafka.NodeID) (callbacks map[K]f
 	}
 	callbacks = map[K]func(Result, error){}
 	c.waiting[to] = slices.DeleteFunc(c.waiting[to], func(p pendingItem[K, Item, Result]) bool {
-		if callbacks[p.key] != nil || len(items) == MaxBatched ||
-			len(items) > 0 && c.CanBatch != nil && !c.CanBatch(items[0], p.item) {
+		switch {
+		case callbacks[p.key] != nil, len(items) == MaxBatched,
+			len(items) > 0 && c.CanBatch != nil && !c.CanBatch(items[0], p.item):
 			return false
 		}
 		callbacks[p.key] = p.done

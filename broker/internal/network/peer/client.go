@@ -147,7 +147,8 @@ func (c *Client) EndLongPoll(node kafka.NodeID) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	l := c.byNode[node]
-	if l == nil || l.cannotEndPolls || l.polling && l.mustReauthenticate() {
+	switch {
+	case l == nil, l.cannotEndPolls, l.polling && l.mustReauthenticate():
 		return false
 	}
 	l.endPoll = true
@@ -172,7 +173,8 @@ func (c *Client) send(to kafka.NodeID, next *call) error {
 	if len(l.waiting) >= c.o.MaxWaiting {
 		return notDeliveredError(to, next.req, errQueueFull)
 	}
-	next.link, next.deadline = l, time.Now().Add(c.o.RequestTimeout)
+	next.link = l
+	next.deadline = time.Now().Add(c.o.RequestTimeout)
 	if next.isLongPoll {
 		l.endPoll = false
 	}

@@ -74,7 +74,8 @@ func (g *Gateway) issue(user httpUser) string {
 
 func (v *addressTokens) lookUp(token string) (httpUser, error) {
 	user, ok := v.valid.Load(token)
-	if !ok || user.IsTicket && !v.valid.Delete(token) {
+	isUsedTicket := ok && user.IsTicket && !v.valid.Delete(token)
+	if !ok || isUsedTicket {
 		return httpUser{}, errUnknownAddressToken
 	}
 	return user, nil

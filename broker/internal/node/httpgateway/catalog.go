@@ -38,6 +38,7 @@ func (g *Gateway) DescribeCatalog(bound listeners.Set) storetag.Catalog {
 	if local, err := netip.ParseAddrPort(u.Host); err == nil && local.Addr().IsUnspecified() {
 		u.Host = kafka.HostPort(users.Host, local.Port())
 	}
-	builtIn.URL, builtIn.RequiresLogin = u.String(), requiresLogin(g.config, users)
+	builtIn.URL = u.String()
+	builtIn.RequiresLogin = requiresLogin(g.config, users)
 	return builtIn
 }

@@ -30,12 +30,13 @@ func (g *Gateway) DescribeListeners(b *config.Broker, kafka listeners.Set) (all 
 			return
 		}
 		local, _ := netip.ParseAddrPort(addr.String()) // It stays zero on an in-memory network.
+		requiresCertificate := encrypted && strings.EqualFold(clientAuth, "required")
 		all = append(all, nodetag.Listener{
 			Name:          key,
 			Address:       addr.String(),
 			HTTP:          true,
 			Remote:        admitsRemote && !local.Addr().IsLoopback(),
-			Authenticated: requiresLogin(b, users) || encrypted && strings.EqualFold(clientAuth, "required"),
+			Authenticated: requiresLogin(b, users) || requiresCertificate,
 			Encrypted:     encrypted,
 		})
 	}

@@ -56,7 +56,8 @@ func (g *Gateway) urlFor(name service.Name, configured, host string, reached net
 	switch {
 	case err != nil, bound.Addr().IsLoopback() && !reached.IsLoopback():
 		return ""
-	case !bound.Addr().IsUnspecified() && (bound.Addr() != reached || reached.IsLoopback() && !isLoopbackName(host)):
+	case bound.Addr().IsUnspecified(): // The listener accepts connections on every address, so host is valid.
+	case bound.Addr() != reached, reached.IsLoopback() && !isLoopbackName(host):
 		host, _, _ = config.ParseHostPort(configured) // Listen has parsed it.
 	}
 	u := url.URL{Scheme: "http", Host: kafka.HostPort(host, bound.Port())}

@@ -260,7 +260,8 @@ func (d *Dirs) PreviousBrokerEpoch(paths []string) kafka.BrokerEpoch {
 	previous := checkpoint.NoBrokerEpoch
 	for i, path := range paths {
 		epoch, clean, err := checkpoint.ReadCleanShutdown(d.fs, path)
-		if err != nil || !clean || i > 0 && epoch != previous || !d.hasAllPartitions(path, paths) {
+		epochsDiffer := i > 0 && epoch != previous
+		if err != nil || !clean || epochsDiffer || !d.hasAllPartitions(path, paths) {
 			return checkpoint.NoBrokerEpoch
 		}
 		previous = epoch

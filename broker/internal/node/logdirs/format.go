@@ -104,7 +104,8 @@ func PlanFormat(static *config.Static, o FormatOptions, logger *slog.Logger) (*F
 
 // CreatesClusterAlone reports whether the node is formatted as the only voter of a new dynamic quorum.
 func (p *FormatPlan) CreatesClusterAlone() bool {
-	return p.options.Standalone || len(p.voters) == 1 && p.static.Broker.IsController
+	isOnlyVoter := len(p.voters) == 1 && p.static.Broker.IsController
+	return p.options.Standalone || isOnlyVoter
 }
 
 // Apply locks and formats the log directories, and unlocks them again. sources is used to build the command lines that

@@ -83,7 +83,8 @@ const maxThrottleTime = math.MaxInt32 * time.Millisecond
 // advance discards expired windows and returns the period that the remaining windows cover.
 func (r *Rate) advance(now time.Time) time.Duration {
 	passed := now.Sub(r.began) / r.size
-	if passed < 0 || passed >= time.Duration(len(r.used)) || r.simple && r.total == 0 {
+	isSimpleAndUnused := r.simple && r.total == 0
+	if passed < 0 || passed >= time.Duration(len(r.used)) || isSimpleAndUnused {
 		// Start a new window without usage, because the clock went backward or all usage has expired.
 		clear(r.used)
 		r.total = 0
@@ -93,7 +94,8 @@ func (r *Rate) advance(now time.Time) time.Duration {
 	for range passed {
 		r.newest = (r.newest + 1) % len(r.used)
 		r.total -= r.used[r.newest]
-		r.used[r.newest], r.began = 0, r.began.Add(r.size)
+		r.used[r.newest] = 0
+		r.began = r.began.Add(r.size)
 	}
 	past := len(r.used) - 1
 	for r.simple && past > 0 && r.used[(r.newest+len(r.used)-past)%len(r.used)] == 0 {

@@ -131,7 +131,9 @@ func (c *cursor) fill(log *storage.Log, e *journal.Entry) error {
 	from, size := e.From, 0
 	e.To = e.HighWatermark // Compaction may have removed all remaining batches.
 	for b := range journal.Batches(data) {
-		e.From, e.To, size = min(e.From, b.BaseOffset()), b.NextOffset(), size+len(b)
+		e.From = min(e.From, b.BaseOffset())
+		e.To = b.NextOffset()
+		size = size + len(b)
 		if b.IsReference() {
 			c.referencesEnd = e.To
 		}

@@ -154,7 +154,8 @@ func (s *Service) summaryFor(ctx context.Context, leader lostLeader) (*lostSumma
 		pending, wanted := map[lostLeader]*lostSummary{leader: lost}, map[partitionID]bool{idOf(leader.replica): true}
 		for _, r := range s.opts.Replicas.Replicas() {
 			if _, epoch, _ := r.Leadership(); r.AwaitsRecovery() {
-				pending[lostLeader{r, epoch}], wanted[idOf(r)] = lost, true
+				pending[lostLeader{r, epoch}] = lost
+				wanted[idOf(r)] = true
 			}
 		}
 		if err := s.summarize(ctx, lost, wanted); err != nil {
@@ -217,7 +218,8 @@ func (s *Service) addNewestPoint(ctx context.Context, lost *lostSummary) error {
 		var c *content
 		err := p.Damage
 		if err == nil {
-			if p.Manifest == nil || p.Manifest.ClusterID != s.opts.ClusterID && p.ID != restoredFrom {
+			switch {
+			case p.Manifest == nil, p.Manifest.ClusterID != s.opts.ClusterID && p.ID != restoredFrom:
 				continue
 			}
 			c, err = readContent(ctx, s.opts.Catalog, p.Manifest)

@@ -88,7 +88,9 @@ func (s *Service) replayPass(ctx context.Context, objects []objstore.Object, ope
 			id := partitionID{e.TopicID, e.Partition.Partition}
 			for _, r := range open[id] {
 				if batches, next := r.tail.Select(&e, r.next); next > r.next {
-					r.next, r.err, stalled = next, r.apply(batches), nil
+					r.err = r.apply(batches)
+					r.next = next
+					stalled = nil
 				}
 			}
 			open[id] = slices.DeleteFunc(open[id], (*tailReplay).hasEnded)
@@ -132,7 +134,8 @@ func (s *Service) replayAfterPoint(
 		return err
 	}
 	tail := plan.tails[idOf(r)]
-	if tail.End == 0 || r.Log().LogEndOffset() < tail.Start && tail.LogStart < tail.Start {
+	switch {
+	case tail.End == 0, r.Log().LogEndOffset() < tail.Start && tail.LogStart < tail.Start:
 		return nil // There is no tail, or moldau.restore.skip.damaged has dropped the records before it.
 	}
 	apply := func(batches []byte) error {

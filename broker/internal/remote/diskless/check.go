@@ -50,7 +50,8 @@ func (s *Service) handleReferences(t target, from kafka.Offset) (page reply, _ e
 	if err := log.Offline(); err != nil {
 		return page, err
 	}
-	page.logEndOffset, from = log.LogEndOffset(), max(from, log.LogStartOffset())
+	page.logEndOffset = log.LogEndOffset()
+	from = max(from, log.LogStartOffset())
 	if _, hasReferences := log.FirstReference(); !hasReferences {
 		return page, nil
 	}
@@ -251,7 +252,8 @@ func (c *objectCheck) checkReference(ctx context.Context, topic *metadata.Topic,
 	at := b.Location()
 	key := objects.Key(at.Object)
 	_, isVerified := slices.BinarySearch(c.contents[at.Object], fingerprint(at.Position, b.TargetCRC()))
-	if isVerified || !c.Verify && !c.Suspects[key] && int64(at.Position)+int64(at.Size) <= c.sizes[at.Object] {
+	canTrustListing := !c.Verify && !c.Suspects[key] && int64(at.Position)+int64(at.Size) <= c.sizes[at.Object]
+	if isVerified || canTrustListing {
 		return nil
 	}
 	data, cause := c.service.objects.ReadFromStore(ctx, at)

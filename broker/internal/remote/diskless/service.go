@@ -153,7 +153,8 @@ func (s *Service) Status() storetag.DisklessStatus {
 	defer s.mu.Unlock()
 	status.BufferBytes = s.buffered
 	status.RejectedBatches = s.rejected
-	status.ProducedBytes, status.SameRackBytes = s.produced.Load(), s.sameRack.Load()
+	status.ProducedBytes = s.produced.Load()
+	status.SameRackBytes = s.sameRack.Load()
 	// Let the error expire, because an idle broker has no upload that would clear it.
 	if s.uploadErr != nil && time.Since(s.uploadedAt) < 5*time.Minute {
 		status.UploadError = s.uploadErr.Error()

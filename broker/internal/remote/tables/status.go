@@ -22,7 +22,9 @@ func (m *Manager) Status(name string) (Status, bool) {
 		return Status{}, false
 	}
 	var s Status
-	s.Topic, s.Mode, s.NumPartitions = name, string(t.config.Mode), topic.NumPartitions()
+	s.Topic = name
+	s.Mode = string(t.config.Mode)
+	s.NumPartitions = topic.NumPartitions()
 	if !m.hasReplica(topic) {
 		return s, true // The writer on this broker does not follow the table, so its last report may be outdated.
 	}

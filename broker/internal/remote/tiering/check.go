@@ -132,7 +132,9 @@ func (m *Manager) checkResults() ([]storetag.Damage, *storetag.CheckStatus) {
 func (m *Manager) checkPeriodically() {
 	mayHaveOrphans := !m.restoredAt().IsZero() && m.hasReadMetadata.Load()
 	m.mu.Lock()
-	isDue := !m.checks.due.IsZero() && time.Now().After(m.checks.due) || mayHaveOrphans && m.checks.last == nil
+	isIntervalOver := !m.checks.due.IsZero() && time.Now().After(m.checks.due)
+	needsFirstCheck := mayHaveOrphans && m.checks.last == nil
+	isDue := isIntervalOver || needsFirstCheck
 	if isDue || m.checks.due.IsZero() {
 		m.checks.due = time.Now().Add(checkInterval)
 	}
@@ -192,9 +194,11 @@ func (c *check) update(change func(*storetag.CheckStatus)) {
 func (c *check) finish(err error) {
 	damaged, _ := c.m.checkResults()
 	c.update(func(s *storetag.CheckStatus) {
-		s.Finished, s.Verdict = time.Now(), verdict.Prove(s.Started)
+		s.Finished = time.Now()
+		s.Verdict = verdict.Prove(s.Started)
 		if err != nil {
-			s.Error, s.Verdict = err.Error(), verdict.Unknownf("%v", err)
+			s.Error = err.Error()
+			s.Verdict = verdict.Unknownf("%v", err)
 			c.m.checks.due = s.Finished.Add(checkRetryDelay)
 		}
 		if len(damaged) > 0 {
@@ -316,7 +320,10 @@ func (c *check) checkDiskless(ctx context.Context) error {
 			found = append(found, d)
 		}
 	}
-	c.update(func(s *storetag.CheckStatus) { s.DisklessObjects, c.m.checks.damagedObjects = checked, found })
+	c.update(func(s *storetag.CheckStatus) {
+		s.DisklessObjects = checked
+		c.m.checks.damagedObjects = found
+	})
 	return err
 }
 

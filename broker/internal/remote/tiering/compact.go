@@ -238,7 +238,8 @@ func (c *tierCleaning) rewrite(ctx context.Context, old []remotemeta.Piece, isLa
 			if txn, ok := c.pass.AbortedTxn(kept); ok && txn.LastOffset == kept.BaseOffset() {
 				aborted = append(aborted, txn)
 			}
-			s.Start, s.MaxTimestampMs = min(s.Start, kept.BaseOffset()), max(s.MaxTimestampMs, kept.MaxTimestamp())
+			s.Start = min(s.Start, kept.BaseOffset())
+			s.MaxTimestampMs = max(s.MaxTimestampMs, kept.MaxTimestamp())
 			_, err = w.Write(kept)
 			return true, err
 		})

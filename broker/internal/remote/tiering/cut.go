@@ -138,7 +138,8 @@ func (m *Manager) AwaitRelease(ctx context.Context, replicas ...*replica.Replica
 		if h := m.heldLocked(r); h != nil {
 			awaited = append(awaited, h)
 			if !h.isAwaited {
-				h.isAwaited, m.cut.queue = true, append(m.cut.queue, h)
+				h.isAwaited = true
+				m.cut.queue = append(m.cut.queue, h)
 			}
 		}
 	}
@@ -230,7 +231,8 @@ func (c *Cut) upload(ctx context.Context, t *term, end kafka.Offset) (CutPartiti
 		if s, err = t.uploadNext(ctx, c); err != nil {
 			failures++
 		}
-		if failures > cutRetries || err != nil && (ctx.Err() != nil || t.checkLeader() != nil) {
+		switch {
+		case failures > cutRetries, err != nil && (ctx.Err() != nil || t.checkLeader() != nil):
 			return CutPartition{}, err
 		}
 	}

@@ -338,7 +338,8 @@ func (m *Manager) readOwners(ctx context.Context, o *ownership, self owner, shou
 		o.current = next.owner
 		o.wasOwner = o.wasOwner || next.owner == self
 		o.used = UsedNumbers{max(o.used.LeaderEpoch, next.LeaderEpoch), max(o.used.ProducerID, next.ProducerID)}
-		o.claimID, o.err = cmp.Or(next.ClaimID, legacyClaimID), m.ownerError(o, self)
+		o.err = m.ownerError(o, self)
+		o.claimID = cmp.Or(next.ClaimID, legacyClaimID)
 	}
 }
 
@@ -484,7 +485,8 @@ func AwaitAbandoned(ctx context.Context, store objstore.Store, logger *slog.Logg
 	first, err := objstore.ReadAll(ctx, store, heartbeatKey, maxMarkerSize)
 	line, _, _ := strings.Cut(string(first), "\n")
 	at, parseErr := time.Parse(time.RFC3339Nano, line)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && parseErr == nil && time.Since(at) > maxClockSkew {
+	isStale := err == nil && parseErr == nil && time.Since(at) > maxClockSkew
+	if errors.Is(err, fs.ErrNotExist) || isStale {
 		return nil
 	}
 	if err == nil {

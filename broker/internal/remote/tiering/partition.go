@@ -178,7 +178,9 @@ func (p *partition) poll() {
 	p.mu.Lock()
 	due := now != t.seen || time.Since(t.maintainedAt) >= p.m.settings().TaskInterval
 	for _, k := range t.tasks() {
-		due = due || k.err != nil && !k.running && !time.Now().Before(k.retryAt)
+		if !due && k.err != nil && !k.running && !time.Now().Before(k.retryAt) {
+			due = true
+		}
 	}
 	p.mu.Unlock()
 	if due && t.start(&t.maintenance, "maintain the tier", t.maintain) {
@@ -352,8 +354,8 @@ func (t *term) offload(ctx context.Context, s *logState) error {
 		end = 0 // This broker may be unable to read the store that has the records.
 	}
 	active := s.active()
-	roll = roll || active.size > 0 && active.end <= s.start ||
-		s.mustRollReferences(t.m.settings().Diskless.SegmentMs)
+	isActiveObsolete := active.size > 0 && active.end <= s.start
+	roll = roll || isActiveObsolete || s.mustRollReferences(t.m.settings().Diskless.SegmentMs)
 	return t.replica.ChangeLog(func(l *storage.Log) error {
 		if roll && time.Since(t.rolledAt) >= t.m.settings().TaskInterval {
 			t.rolledAt = time.Now()

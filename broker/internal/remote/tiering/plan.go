@@ -113,7 +113,9 @@ func (s *logState) dueForUpload() (end kafka.Offset) {
 		age := s.nowMs - e.timestampMs
 		isOld := tier.CopyLagMs >= 0 && (age >= tier.CopyLagMs || age < 0)
 		isOld = isOld || e.start < referencesEnd
-		if e.end > s.stable || !isOld && (tier.CopyLagBytes < 0 || newer < tier.CopyLagBytes) {
+		exceedsLagBytes := tier.CopyLagBytes >= 0 && newer >= tier.CopyLagBytes
+		isDue := isOld || exceedsLagBytes
+		if e.end > s.stable || !isDue {
 			break
 		}
 		end = e.end
@@ -155,7 +157,9 @@ func expiredEnd(extents iter.Seq[extent], maxAgeMs, maxBytes, nowMs int64, limit
 	for e := range extents {
 		remaining -= e.size
 		tooOld := maxAgeMs >= 0 && e.timestampMs < nowMs-maxAgeMs
-		if e.end > limit || e.start == e.end || !tooOld && (maxBytes < 0 || remaining < maxBytes) {
+		tooLarge := maxBytes >= 0 && remaining >= maxBytes
+		isExpired := tooOld || tooLarge
+		if e.end > limit || e.start == e.end || !isExpired {
 			break
 		}
 		end = e.end

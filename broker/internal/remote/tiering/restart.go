@@ -299,7 +299,8 @@ func (t *term) offloadedRecords(ctx context.Context) (o storage.Offloaded, _ err
 		switch {
 		case err == nil:
 			// The next step of the maintenance raises the log start offset to the first segment.
-			o.End, o.Start = last.End, max(o.Start, log.LogStartOffset())
+			o.End = last.End
+			o.Start = max(o.Start, log.LogStartOffset())
 			if len(o.Epochs) > 0 {
 				o.Start = max(o.Start, o.Epochs[0].StartOffset)
 			}

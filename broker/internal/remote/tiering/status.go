@@ -122,7 +122,8 @@ func (t *term) status() storetag.PartitionStatus {
 		status.RemoteBytes += p.Bytes()
 		status.RemoteSegments++
 	}
-	status.SizeBytes, status.ComputationTime = totalSize(s.whole()), time.Since(began)
+	status.SizeBytes = totalSize(s.whole())
+	status.ComputationTime = time.Since(began)
 	for _, e := range s.localFrom(end) {
 		if e.end <= s.active().start && !status.CopyDisabled {
 			status.CopyLagBytes += e.size
@@ -171,7 +172,8 @@ func (m *Manager) Load() Load {
 	settings := m.settings()
 	load := Load{Uploads: int(m.busyUploaders.Load()), MaxUploads: settings.Copiers, MaxDownloads: settings.Readers}
 	_, load.Downloads = m.cache.Stats()
-	load.Reads, load.IndexDownloads = m.reads.Load(), m.cache.IndexDownloads()
+	load.Reads = m.reads.Load()
+	load.IndexDownloads = m.cache.IndexDownloads()
 	m.meta.Read(func(x *remotemeta.Index) { load.Segments = x.Len() })
 	return load
 }

@@ -66,7 +66,8 @@ func (t *term) uploadNext(ctx context.Context, cut *Cut) (done *logState, err er
 		end := t.m.cutOf(t)
 		plan := s.planUpload(end)
 		isUrgent := t.backlog.Update(int64(plan.to - plan.from))
-		if cut == nil && end != noCut || plan.from >= plan.to {
+		yieldsToBackup := cut == nil && end != noCut
+		if yieldsToBackup || plan.from >= plan.to {
 			done = s
 			return nil
 		}
@@ -84,7 +85,8 @@ func (t *term) uploadRange(ctx context.Context, plan uploadPlan, isUrgent bool) 
 	// Read the epochs before the records, because a higher log start offset removes the first epochs.
 	history := log.Epochs()
 	records, err := log.Read(plan.from, math.MaxInt32, plan.to, true)
-	if errors.Is(err, kerr.OffsetOutOfRange) || err == nil && records.Size == 0 {
+	isEmpty := err == nil && records.Size == 0
+	if errors.Is(err, kerr.OffsetOutOfRange) || isEmpty {
 		return errSuperseded
 	} else if err != nil {
 		return err
@@ -229,7 +231,10 @@ func (t *term) describe(s *remotemeta.Segment, c content) (indexes layout.Indexe
 	s.FirstEpoch = epochs[0].Epoch
 	extra.LaterEpochs = epochs[1:]
 	s.SetExtras(extra)
-	s.ID, s.Broker, s.UploaderEpoch, s.CreatedMs = kafka.NewUUID(), t.m.opts.NodeID, t.epoch, time.Now().UnixMilli()
+	s.ID = kafka.NewUUID()
+	s.Broker = t.m.opts.NodeID
+	s.UploaderEpoch = t.epoch
+	s.CreatedMs = time.Now().UnixMilli()
 	for _, old := range t.view().Between(s.Start, s.End) {
 		if old.UploaderEpoch > t.epoch {
 			return indexes, errSuperseded

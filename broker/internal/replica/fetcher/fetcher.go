@@ -225,7 +225,8 @@ func (p *partition) isActive() bool { return p.followed && p.resumeAt.IsZero() }
 
 func (f *Fetcher) drop(p *partition) {
 	last := f.order[len(f.order)-1]
-	last.index, f.order[p.index] = p.index, last
+	last.index = p.index
+	f.order[p.index] = last
 	f.order = slices.Delete(f.order, len(f.order)-1, len(f.order))
 	delete(f.partitions, p.desired.Key)
 	p.resumeAt = time.Time{}
@@ -254,7 +255,8 @@ func (f *Fetcher) RequestSucceeded(sessionID int32) {
 		f.sessionEpoch = fetchsession.InitialEpoch
 		return
 	}
-	f.sessionID, f.sessionEpoch = sessionID, fetchsession.NextEpoch(f.sessionEpoch)
+	f.sessionID = sessionID
+	f.sessionEpoch = fetchsession.NextEpoch(f.sessionEpoch)
 }
 
 // RequestLost records that the last request got no response, so the leader may or may not have processed it.

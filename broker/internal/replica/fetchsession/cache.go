@@ -242,7 +242,9 @@ func (c *Cache) evictFor(privileged bool, size int, now time.Time) *Session {
 		if !old && (!privileged || s.privileged) {
 			continue
 		}
-		outranked := !s.privileged && privileged || s.privileged == privileged && s.cachedSize < size
+		hasLowerPrivilege := !s.privileged && privileged
+		isSmallerPeer := s.privileged == privileged && s.cachedSize < size
+		outranked := hasLowerPrivilege || isSmallerPeer
 		if outranked && (victim == nil || s.lessThan(victim)) {
 			victim = s
 		}

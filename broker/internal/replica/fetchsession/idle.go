@@ -79,7 +79,8 @@ func (e *entry) watch(w *Watchers) {
 	if w.first != nil {
 		w.first.prevWatcher = e
 	}
-	e.watches, w.first = w, e
+	e.watches = w
+	w.first = e
 	w.count.Add(1)
 }
 

@@ -94,7 +94,8 @@ func newSession(id int32, r Request, now time.Time) *Session {
 		epoch:        1,
 		byKey:        make(map[Key]*entry, len(r.Partitions)),
 	}
-	s.root.prev, s.root.next = &s.root, &s.root
+	s.root.prev = &s.root
+	s.root.next = &s.root
 	s.update(r.Partitions, nil)
 	return s
 }
@@ -201,11 +202,13 @@ func (s *Session) activate(e *entry) {
 func (s *Session) pushBack(e *entry) {
 	e.prev = s.root.prev
 	e.next = &s.root
-	e.prev.next, s.root.prev = e, e
+	e.prev.next = e
+	s.root.prev = e
 }
 
 func (e *entry) unlink() {
-	e.prev.next, e.next.prev = e.next, e.prev
+	e.prev.next = e.next
+	e.next.prev = e.prev
 	e.prev = nil
 	e.next = nil
 }

@@ -127,7 +127,8 @@ func (t *Table) Describe(now time.Time, p *observed.Partition) {
 			ReadCommitted: r.readCommitted,
 		}
 		if r.throttle > 0 {
-			o.Throttle, o.ThrottledAgo = r.throttle, ago(r.throttledMs)
+			o.Throttle = r.throttle
+			o.ThrottledAgo = ago(r.throttledMs)
 		}
 		p.Readers = append(p.Readers, o)
 	}

@@ -68,7 +68,10 @@ func (p *Partition) maximalISR() []kafka.NodeID {
 }
 
 func (p *Partition) inMaximalISR(id kafka.NodeID) bool {
-	return slices.Contains(p.registration.ISR, id) || p.pending != nil && slices.Contains(p.pending.ISR, id)
+	if slices.Contains(p.registration.ISR, id) {
+		return true
+	}
+	return p.pending != nil && slices.Contains(p.pending.ISR, id)
 }
 
 // IsSoleLeader reports whether this node is the leader and the only replica, so that no follower can hold back the high

@@ -209,7 +209,10 @@ func (p *Partition) ProposeShrink(leaderEnd kafka.Offset, limits Limits, now tim
 // the leader, all in-sync followers must have all records, and no change may be under way.
 func (p *Partition) IsSettled(leaderEnd kafka.Offset) bool {
 	lags := func(f follower) bool { return p.InISR(f.id) && f.logEndOffset != leaderEnd }
-	return p.role != leader || p.pending == nil && !p.registration.Recovering && !slices.ContainsFunc(p.followers, lags)
+	if p.role != leader {
+		return true
+	}
+	return p.pending == nil && !p.registration.Recovering && !slices.ContainsFunc(p.followers, lags)
 }
 
 // ProposeRecovered proposes to end the leader recovery after an unclean election. The leader's log is authoritative as

@@ -89,7 +89,8 @@ func (t *Table) makeRoomLocked(now time.Time) *writer {
 func (t *Table) Writers(now time.Time) (writers []historytag.Writer) {
 	report := func(w historytag.Writer, m meter) {
 		if ago := now.Sub(m.last); ago < historytag.WriterPeriod {
-			w.Ago, w.Rate = max(0, ago), m.rate(now)
+			w.Ago = max(0, ago)
+			w.Rate = m.rate(now)
 			writers = append(writers, w)
 		}
 	}

@@ -206,7 +206,8 @@ func (s *Scrubber) resign(ctx context.Context, l *storage.Log, successor kafka.N
 	extension.PutJSON(&p.UnknownTags, extension.SuccessorTag, successor)
 	req := kmsg.NewPtrAlterPartitionRequest()
 	req.Version = req.MaxVersion()
-	req.BrokerID, req.BrokerEpoch = int32(s.options.NodeID), int64(s.options.BrokerEpoch())
+	req.BrokerID = int32(s.options.NodeID)
+	req.BrokerEpoch = int64(s.options.BrokerEpoch())
 	req.Topics = []kmsg.AlterPartitionRequestTopic{
 		{TopicID: l.TopicID(), Partitions: []kmsg.AlterPartitionRequestTopicPartition{p}},
 	}

@@ -67,7 +67,8 @@ func (t *Trail) Outlets() []*Outlet { return t.outlets }
 // RecordLogin records a login with the mechanism origin.Via. If err is not nil, the login failed, and origin.Principal
 // is the identity that the client claimed, if any.
 func (t *Trail) RecordLogin(origin Origin, err error) {
-	if !t.isEnabled(kindLogin) || err == nil && slices.Contains(t.settings.AuditExcludePrincipals, origin.Principal) {
+	switch {
+	case !t.isEnabled(kindLogin), err == nil && slices.Contains(t.settings.AuditExcludePrincipals, origin.Principal):
 		return
 	}
 	e := event{Origin: origin, kind: kindLogin, decision: acl.Decision{Allowed: err == nil}}
@@ -193,7 +194,8 @@ func (t *Trail) writeRepeats() {
 		if *count == 0 {
 			delete(t.repeats, e)
 		} else {
-			counts[e], *count = *count, 0
+			counts[e] = *count
+			*count = 0
 			t.countDenialLocked(&e)
 		}
 	}

@@ -123,7 +123,8 @@ func (c *conversation) handshake(r *network.Request) {
 			Hint:   "open a new connection to use another mechanism",
 		})
 	default:
-		c.mechanism, c.exchange = chosen, c.logins.begin(chosen, r.Conn)
+		c.exchange = c.logins.begin(chosen, r.Conn)
+		c.mechanism = chosen
 	}
 	c.state = authenticating
 	c.raw = req.Version == 0

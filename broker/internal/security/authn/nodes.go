@@ -36,7 +36,8 @@ func (all *Logins) checkNodePrincipal(mechanism string, identity *sasl.Identity)
 	name := strings.TrimPrefix(identity.Principal, "User:")
 	external := mechanism == sasl.OAuthBearer || mechanism == sasl.GSSAPI
 	reserved := identity.Principal == anonymous || strings.Contains(name, "=")
-	if identity.TokenID != "" || !external && !reserved {
+	mayNameNode := external || reserved
+	if identity.TokenID != "" || !mayNameNode {
 		return nil
 	}
 	if !slices.ContainsFunc(all.nodeLogins, func(own nodeLogin) bool {

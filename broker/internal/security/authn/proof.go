@@ -83,7 +83,8 @@ func ProofOf(conn *network.Conn) (Proof, error) {
 			p.LimitTo(c.kerberosEnds)
 		}
 		if c.session != nil {
-			p.DelegationToken, p.PasswordHash = c.session.TokenID, hashOf(c.session.StoredKey)
+			p.DelegationToken = c.session.TokenID
+			p.PasswordHash = hashOf(c.session.StoredKey)
 		}
 	}
 	err := p.setChain(conn.Certificates())

@@ -112,7 +112,8 @@ func (a *Authorizer) decisionToAudit(rc *request.Context, action acl.Action, d a
 	if a.trail == nil || rc.User.Principal == "" {
 		return d
 	}
-	action.Principal, action.Host = rc.User.Principal, rc.User.Addr.String()
+	action.Principal = rc.User.Principal
+	action.Host = rc.User.Addr.String()
 	if own := a.Decide(action); own.Allowed {
 		return own
 	}
@@ -147,8 +148,8 @@ func (a *Authorizer) record(origin audit.Origin, action acl.Action, d acl.Decisi
 // denialHint returns the advice for a denied action. A new broker is denied twice: first ALTER on the cluster, when it
 // asks a controller for the cluster ID, and then CLUSTER_ACTION. Both hints name all that the broker needs.
 func denialHint(origin audit.Origin, action acl.Action, d acl.Decision) string {
-	joining := action.Operation == kmsg.ACLOperationClusterAction ||
-		action.Operation == kmsg.ACLOperationAlter && origin.Key == kmsg.DescribeCluster.Int16()
+	asksForClusterID := action.Operation == kmsg.ACLOperationAlter && origin.Key == kmsg.DescribeCluster.Int16()
+	joining := action.Operation == kmsg.ACLOperationClusterAction || asksForClusterID
 	switch {
 	case d.Reason == acl.NotLoaded:
 		return "wait until the node is ready"

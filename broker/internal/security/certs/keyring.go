@@ -71,12 +71,14 @@ func Open(b *config.Broker, logger *slog.Logger) (*Keyring, error) {
 	k := &Keyring{logger: logger, reloaded: make(chan struct{}, 1), config: b}
 	var all []*listener
 	for _, name := range sorts.SortedKeys(b.ListenerProtocols) {
+		isDialedByBroker := b.IsBroker && name == b.InterBrokerListener
 		l := &listener{
 			name:   name,
 			served: slices.ContainsFunc(b.Listeners, func(l config.Listener) bool { return l.Name == name }),
-			dialed: b.IsBroker && name == b.InterBrokerListener || name == b.ControllerListenerNames[0],
+			dialed: isDialedByBroker || name == b.ControllerListenerNames[0],
 		}
-		if !b.ListenerProtocols[name].TLS() || !l.served && !l.dialed {
+		isUsed := l.served || l.dialed
+		if !b.ListenerProtocols[name].TLS() || !isUsed {
 			continue
 		}
 		if err := l.open(b); err != nil {

@@ -112,7 +112,10 @@ func splitFields(line string) []string {
 	return fields
 }
 
-func isSpace(r rune) bool { return r == ' ' || r >= '\t' && r <= '\r' }
+func isSpace(r rune) bool {
+	isControlSpace := r >= '\t' && r <= '\r'
+	return r == ' ' || isControlSpace
+}
 
 // abbreviate shortens s for use in an error message.
 func abbreviate(s string) string {

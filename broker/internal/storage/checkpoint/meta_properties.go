@@ -85,7 +85,7 @@ func escapeProperty(value string) string {
 	var b strings.Builder
 	for i, r := range value {
 		switch {
-		case strings.ContainsRune(`:=#!\`, r) || r == ' ' && i == 0:
+		case strings.ContainsRune(`:=#!\`, r), r == ' ' && i == 0:
 			b.WriteByte('\\')
 			b.WriteRune(r)
 		case r < ' ' || r > '~':

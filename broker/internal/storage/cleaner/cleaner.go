@@ -279,11 +279,12 @@ func (c *Cleaner) clean(ctx context.Context, l *storage.Log) error {
 	work := c.options.Admission.Begin(admission.Compaction)
 	work.IsUrgent = c.isFallingBehind(l, backlog.DirtyBytes)
 	defer work.End(ctx)
+	topicKeepsDeletes := func() bool { return c.options.KeepsDeletes != nil && c.options.KeepsDeletes(tp.Topic) }
 	done, err := l.Clean(ctx, storage.CleanOptions{
 		Memory:      memory,
 		LoadFactor:  loadFactor,
 		BufferSize:  settings.LogCleanerIOBufferSize / threads / 2,
-		KeepDeletes: !inSync || c.options.KeepsDeletes != nil && c.options.KeepsDeletes(tp.Topic),
+		KeepDeletes: !inSync || topicKeepsDeletes(),
 		Throttle:    func(size int) { c.throttle.Wait(ctx, size, rate) },
 		Pace:        work.Pacer(ctx),
 	})

@@ -70,7 +70,8 @@ func (c *Cleaner) Status(l *storage.Log) (cleanertag.Status, bool) {
 	case cleaning:
 		s.State = "cleaning"
 	case failed != nil:
-		s.State, s.Reason = "uncleanable", failed.Error()
+		s.State = "uncleanable"
+		s.Reason = failed.Error()
 	case c.threads() == 0:
 		s.State = "paused"
 		s.Reason = "log.cleaner.enable is false, or log.cleaner.threads is 0"

@@ -150,7 +150,8 @@ func (m *offsetMap) seek(position int, e entry) (int, entry) {
 			binary.LittleEndian.Uint64(slot), binary.LittleEndian.Uint32(slot[8:]),
 			binary.LittleEndian.Uint32(slot[12:]),
 		}
-		if found.high < e.high || found.high == e.high && found.low <= e.low {
+		switch {
+		case found.high < e.high, found.high == e.high && found.low <= e.low:
 			return position, found
 		}
 		position += entrySize

@@ -176,13 +176,15 @@ func (p *Pass) Filter(b record.Batch) (kept record.Batch, err error) {
 // result is valid until the next call.
 func (p *Pass) Placeholder(b record.Batch) record.Batch {
 	o := record.NewOptions(b.BaseOffset())
-	o.LeaderEpoch, o.TimestampType = b.LeaderEpoch(), b.TimestampType()
+	o.LeaderEpoch = b.LeaderEpoch()
+	o.TimestampType = b.TimestampType()
 	return p.emptyBatch(b, o)
 }
 
 func (p *Pass) filterMarker(b record.Batch) (record.Batch, error) {
 	_, found, err := readMarker(b)
-	if err != nil || !found && b.Count() > 0 {
+	isOtherControl := err == nil && !found && b.Count() > 0
+	if err != nil || isOtherControl {
 		return b, err
 	}
 	producer, active := p.o.Producers[b.ProducerID()]
@@ -212,7 +214,8 @@ func (p *Pass) filterData(b record.Batch) (kept record.Batch, err error) {
 	}
 	producer, active := p.o.Producers[b.ProducerID()]
 	beginsTieredTxn := aborted && b.BaseOffset() <= txn.FirstOffset && p.o.IsInTier != nil && p.o.IsInTier(txn)
-	if kept == nil && (active && producer.LastDataOffset == b.LastOffset() || beginsTieredTxn) {
+	isLastOfProducer := active && producer.LastDataOffset == b.LastOffset()
+	if kept == nil && (isLastOfProducer || beginsTieredTxn) {
 		kept = p.emptyBatch(b, optionsOf(b))
 	}
 	if kept != nil && b.IsTransactional() {

@@ -258,7 +258,8 @@ func (c *Cache) TruncateFromStart(startOffset kafka.Offset) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	n := c.countStartingAtOrBefore(startOffset)
-	if n == 0 || n == 1 && c.entries[0].StartOffset == startOffset {
+	isUnchanged := n == 1 && c.entries[0].StartOffset == startOffset
+	if n == 0 || isUnchanged {
 		return
 	}
 	c.markDirty(c.entries[0].StartOffset)

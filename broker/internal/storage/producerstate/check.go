@@ -175,7 +175,8 @@ func (m *Manager) checkSequence(b record.Batch, p *producer) error {
 			b.ProducerID(), b.BaseOffset(), m.partition, b.ProducerEpoch(), sequence, p.epoch)
 	}
 	last := p.lastSequence()
-	if int64(sequence) == int64(last)+1 || sequence == 0 && last == math.MaxInt32 {
+	wrapsAround := sequence == 0 && last == math.MaxInt32
+	if int64(sequence) == int64(last)+1 || wrapsAround {
 		return nil
 	}
 	return kafka.Errorf(kerr.OutOfOrderSequenceNumber,

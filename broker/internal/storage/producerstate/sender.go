@@ -67,8 +67,8 @@ func (s *Sender) Trust(c Connection) { *s = Sender{trusted: c.Number} }
 // one from a connection that the producer no longer uses. The caller must then reject it with a retriable error. The
 // producer's retry is accepted on the same connection or on a newly opened one.
 func (s *Sender) Admit(c Connection, nowMs int64) bool {
-	if c.Number == s.trusted || slices.Contains(s.rejected, c.Number) ||
-		len(s.rejected) > 0 && c.OpenedMs > s.rejectedMs {
+	isOpenedAfterRejection := len(s.rejected) > 0 && c.OpenedMs > s.rejectedMs
+	if c.Number == s.trusted || slices.Contains(s.rejected, c.Number) || isOpenedAfterRejection {
 		s.Trust(c)
 		return true
 	}

@@ -70,7 +70,8 @@ func (m *Manager) loadListed(
 	}
 	// No replay is needed if the state already ends at the log end offset, or if the log was truncated and the state
 	// has no producers.
-	if m.mapEnd == logEndOffset || m.mapEnd > logEndOffset && m.IsEmpty() {
+	isTruncatedAndEmpty := m.mapEnd > logEndOffset && m.IsEmpty()
+	if m.mapEnd == logEndOffset || isTruncatedAndEmpty {
 		m.mapEnd = logEndOffset
 		m.OnLogStartOffsetIncremented(logStartOffset)
 		return m.mapEnd, nil

@@ -105,7 +105,8 @@ func (m *Manager) checkVerified(b record.Batch, p *producer, guard Guard) error 
 // state. Such a marker ends the previous transaction, whereas the state belongs to the next one.
 func (m *Manager) clearVerification(b record.Batch) {
 	v := m.verifications[b.ProducerID()]
-	if v == nil || v.supportsEpochBump && b.IsControl() && b.ProducerEpoch() == v.epoch {
+	endsPreviousTxn := v != nil && v.supportsEpochBump && b.IsControl() && b.ProducerEpoch() == v.epoch
+	if v == nil || endsPreviousTxn {
 		return
 	}
 	delete(m.verifications, b.ProducerID())

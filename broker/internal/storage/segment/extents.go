@@ -52,7 +52,8 @@ func (s *Slice) ReadExtents(withData bool, each func(Extent, []byte) bool) error
 		}
 		if h.magic == record.Magic {
 			b := record.Batch(scan.buf[h.position-scan.bufStart:][:record.HeaderSize])
-			e.First, e.HasData = h.baseOffset, !b.IsControl() && b.Count() > 0
+			e.First = h.baseOffset
+			e.HasData = !b.IsControl() && b.Count() > 0
 			if b.IsTransactional() {
 				e.Transaction = b.ProducerID()
 			}
@@ -88,7 +89,8 @@ func (s *scanner) readBatch(h header, large *bytes.Buffer) ([]byte, error) {
 	if n < h.size {
 		return nil, readError(s.file, err)
 	}
-	s.bufStart, s.bufLen = h.end(), copy(s.buf[:], b[h.size:n])
+	s.bufStart = h.end()
+	s.bufLen = copy(s.buf[:], b[h.size:n])
 	return b[:h.size], nil
 }
 

@@ -59,8 +59,8 @@ func (s *Segment) indexRemaining(scan *scanner, last offsetEntry, limits Limits)
 		if err != nil {
 			return false, ignoreCorruption(err)
 		}
-		if first && last.position > 0 && h.lastOffset != s.base+kafka.Offset(last.relative) || h.lastOffset < next ||
-			!s.CanHoldOffset(h.lastOffset) {
+		contradictsIndex := first && last.position > 0 && h.lastOffset != s.base+kafka.Offset(last.relative)
+		if contradictsIndex || h.lastOffset < next || !s.CanHoldOffset(h.lastOffset) {
 			return false, nil
 		}
 		if err := s.indexBatch(h, limits.IndexInterval); err != nil {
@@ -270,7 +270,8 @@ func (s *Segment) checkNext(h header, b []byte, next kafka.Offset) error {
 	if err := checkBatch(h, b); err != nil {
 		return err
 	}
-	if h.lastOffset < next || h.baseOffset < next && h.magic == record.Magic || !s.CanHoldOffset(h.lastOffset) {
+	startsTooEarly := h.baseOffset < next && h.magic == record.Magic
+	if h.lastOffset < next || startsTooEarly || !s.CanHoldOffset(h.lastOffset) {
 		return fmt.Errorf("found a batch with offsets %d to %d, expected offset %d", h.baseOffset, h.lastOffset, next)
 	}
 	return nil

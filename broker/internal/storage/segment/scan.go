@@ -61,7 +61,8 @@ func parseHeader(b []byte, position int64) (header, error) {
 			return header{}, io.ErrUnexpectedEOF
 		}
 		v2 := record.Batch(b[:record.HeaderSize])
-		h.lastOffset, h.maxTimestamp = v2.LastOffset(), v2.MaxTimestamp()
+		h.lastOffset = v2.LastOffset()
+		h.maxTimestamp = v2.MaxTimestamp()
 		h.placeholder = IsPlaceholder(v2)
 		h.reference = v2.IsReference()
 	case 1:
@@ -94,7 +95,8 @@ func newScanner(f vfs.File, position, limit int64) scanner {
 // offset. The caller must release it.
 func (s *Segment) scan(f vfs.File, position, limit int64) scanner {
 	scan := newScanner(f, position, limit)
-	scan.low, scan.high = s.base, s.NextOffset()
+	scan.low = s.base
+	scan.high = s.NextOffset()
 	return scan
 }
 

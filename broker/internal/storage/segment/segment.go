@@ -179,7 +179,8 @@ func New(dir *Dir, base kafka.Offset, nowMs int64) *Segment {
 // Recover before it is used.
 func Open(dir *Dir, base kafka.Offset, size int64, next kafka.Offset, nowMs int64) *Segment {
 	s := newSegment(dir, base, nowMs)
-	s.offsets.inFile, s.times.inFile = unknownEntries, unknownEntries
+	s.offsets.inFile = unknownEntries
+	s.times.inFile = unknownEntries
 	s.largest.Timestamp = unknownTimestamp
 	s.firstTimestamp = unknownTimestamp
 	s.sealed = true
@@ -190,7 +191,8 @@ func Open(dir *Dir, base kafka.Offset, size int64, next kafka.Offset, nowMs int6
 
 func newSegment(dir *Dir, base kafka.Offset, nowMs int64) *Segment {
 	s := &Segment{dir: dir, base: base, created: nowMs, firstTimestamp: unknownTimestamp}
-	s.offsetFile.derived, s.timeFile.derived = true, true
+	s.offsetFile.derived = true
+	s.timeFile.derived = true
 	// Mark the producer snapshot at the segment's base offset as needing an fsync, because it may have just been
 	// written and not synced.
 	s.snapshot.Changed(dir.disk)
@@ -460,7 +462,8 @@ func (s *Segment) Seal() error {
 // SealTail is like Seal, but is called for the active segment when the log is closed. It creates no index files for a
 // segment that is no larger than index.interval.bytes. It reports whether it wrote anything.
 func (s *Segment) SealTail(limits Limits) (changed bool, err error) {
-	if s.sealed || s.noIndexFiles && s.Size() <= int64(limits.IndexInterval) {
+	switch {
+	case s.sealed, s.noIndexFiles && s.Size() <= int64(limits.IndexInterval):
 		return false, nil
 	}
 	return true, s.Seal()
@@ -508,7 +511,8 @@ func (s *Segment) SyncIndexes() error {
 func (s *Segment) sync(h *handle, suffix string) error {
 	return h.bytes.Sync(s.dir.disk, func() error {
 		_, err := s.open(h, suffix, 0)
-		if errors.Is(err, ErrRetired) || errors.Is(err, fs.ErrNotExist) && (h != &s.log || s.Size() == 0) {
+		switch {
+		case errors.Is(err, ErrRetired), errors.Is(err, fs.ErrNotExist) && (h != &s.log || s.Size() == 0):
 			return nil
 		}
 		if err != nil {

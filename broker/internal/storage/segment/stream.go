@@ -93,7 +93,8 @@ func (s *Stream) check(h header) error {
 	if h.reference {
 		return errors.New("a remote segment cannot hold the reference of a diskless topic")
 	}
-	if h.baseOffset < s.Start || h.lastOffset >= s.End || s.Dense && s.started && h.baseOffset != s.Start {
+	breaksSequence := s.Dense && s.started && h.baseOffset != s.Start
+	if h.baseOffset < s.Start || h.lastOffset >= s.End || breaksSequence {
 		return fmt.Errorf("a batch has offsets %d to %d, but the expected range is %d to %d",
 			h.baseOffset, h.lastOffset, s.Start, s.End-1)
 	}

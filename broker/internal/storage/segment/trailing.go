@@ -66,7 +66,10 @@ func classifyTrailing(f vfs.File, position, size int64, next kafka.Offset, cause
 		}
 	}
 	b = b[:min(h.size, len(b))]
-	trailing.Unwritten = hasZeroSector(b, position, next) || h.size > len(b) && !hasCorruptLength(b, h.lastOffset+1)
+	trailing.Unwritten = hasZeroSector(b, position, next)
+	if !trailing.Unwritten && h.size > len(b) {
+		trailing.Unwritten = !hasCorruptLength(b, h.lastOffset+1)
+	}
 	return trailing, nil
 }
 

@@ -200,7 +200,9 @@ func (s *Segment) remove(suffixes ...string) error {
 		if s.marked && !s.deleted.Load() {
 			err = errors.Join(err, vfs.RemoveIfExists(s.dir.disk, s.path(suffix+DeletedSuffix)))
 		}
-		s.noFile = s.noFile || err == nil && suffix == LogSuffix
+		if err == nil && suffix == LogSuffix {
+			s.noFile = true
+		}
 		all = errors.Join(all, err)
 	}
 	return all

@@ -135,7 +135,8 @@ func (s *Segment) VerifyRead(from kafka.Offset, slice *Slice, epochAt EpochFunc)
 			return err
 		}
 		for _, r := range v.damage.Ranges {
-			if r.End > from || slice.seg == s && r.EndPosition > slice.Position {
+			overlapsSlice := slice.seg == s && r.EndPosition > slice.Position
+			if r.End > from || overlapsSlice {
 				return v.damage.Err
 			}
 		}

@@ -139,8 +139,12 @@ func (v *indexVerifier) visitTransactional(b record.Batch) {
 	}
 	t := v.aborted[0]
 	v.aborted = v.aborted[1:]
-	if t.ProducerID != id || t.FirstOffset > first || hasPrevious && t.FirstOffset <= previous ||
-		t.LastStableOffset > offset+1 || b.Count() > 0 && !IsAbortMarker(b) {
+	switch {
+	case t.ProducerID != id,
+		t.FirstOffset > first,
+		hasPrevious && t.FirstOffset <= previous,
+		t.LastStableOffset > offset+1,
+		b.Count() > 0 && !IsAbortMarker(b):
 		v.fail(&v.txnErr, TxnIndexSuffix, offset)
 	}
 }

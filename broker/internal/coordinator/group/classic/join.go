@@ -52,7 +52,8 @@ func (g *Group) hasRoomFor(memberID string) bool {
 	m := g.members[memberID]
 	switch g.state {
 	case PreparingRebalance:
-		return m != nil && m.join != nil || g.awaitingJoin < g.env.MaxSize
+		hasRejoined := m != nil && m.join != nil
+		return hasRejoined || g.awaitingJoin < g.env.MaxSize
 	case CompletingRebalance, Stable:
 		return m != nil || len(g.order) < g.env.MaxSize
 	default:

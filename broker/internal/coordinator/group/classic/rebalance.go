@@ -196,7 +196,8 @@ func (g *Group) completeIfAllJoined(now time.Time) *Store {
 
 // expireSync removes the members that joined this generation but did not send SyncGroup in time.
 func (g *Group) expireSync(now time.Time) *Store {
-	if g.state != CompletingRebalance && g.state != Stable || len(g.pendingSync) == 0 {
+	acceptsSync := g.state == CompletingRebalance || g.state == Stable
+	if !acceptsSync || len(g.pendingSync) == 0 {
 		return nil
 	}
 	for _, m := range append([]*member(nil), g.order...) {

@@ -92,7 +92,9 @@ func FromRoster(now time.Time, id string, r Roster, env *Env) (*Group, *kmsg.Gro
 			sessionTimeout:   millis(m.SessionTimeoutMs),
 		}, r.ProtocolType)
 	}
-	g.state, g.generation, g.protocol = Stable, r.Generation, g.selectProtocol()
+	g.protocol = g.selectProtocol()
+	g.state = Stable
+	g.generation = r.Generation
 	g.downgradedIn = g.generation
 	g.subscribed = g.subscriptions()
 	g.lastSubscribed = g.subscribed

@@ -7,7 +7,10 @@ type Quota struct{ each, spare int }
 func NewQuota(items, members int) Quota { return Quota{items / members, items % members} }
 
 // Allows reports whether a member that already has the given number of partitions or tasks may be assigned one more.
-func (q *Quota) Allows(has int) bool { return has < q.each || has == q.each && q.spare > 0 }
+func (q *Quota) Allows(has int) bool {
+	mayTakeSpare := has == q.each && q.spare > 0
+	return has < q.each || mayTakeSpare
+}
 
 // RecordAssigned updates the quota when one more partition or task is assigned to a member that already has the given
 // number.

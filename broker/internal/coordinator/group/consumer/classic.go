@@ -118,8 +118,9 @@ func (g *Group) ClassicHeartbeat(now time.Time, req *kmsg.HeartbeatRequest) erro
 	g.resetSession(now, id)
 	c := g.current(id)
 	awaited := func(p common.Partition) bool { return g.isOwnedByAnother(c, p) }
-	if c.MemberEpoch < g.AssignmentEpoch || c.State == Unrevoked ||
-		c.State == Unreleased && !slices.ContainsFunc(g.target(id), awaited) {
+	switch {
+	case c.MemberEpoch < g.AssignmentEpoch, c.State == Unrevoked,
+		c.State == Unreleased && !slices.ContainsFunc(g.target(id), awaited):
 		return g.requestRejoin(now, id)
 	}
 	g.updateTargetAssignment(now)

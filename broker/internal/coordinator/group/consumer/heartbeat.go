@@ -115,7 +115,8 @@ func (g *Group) Heartbeat(now time.Time, h Heartbeat, resp *kmsg.ConsumerGroupHe
 	// A member sends a full heartbeat after an error. It may have missed a response, so resend its assignment.
 	full := h.RebalanceTimeoutMillis != -1 && (h.SubscribedTopicNames != nil || h.SubscribedTopicRegex != nil) &&
 		h.owned.present
-	if joins || full || before == nil || c != before && !slices.Equal(c.Assigned, before.Assigned) {
+	switch {
+	case joins, full, before == nil, c != before && !slices.Equal(c.Assigned, before.Assigned):
 		resp.Assignment = new(kmsg.ConsumerGroupHeartbeatResponseAssignment)
 		for topicID, indexes := range c.Assigned.Partitions().Topics() {
 			resp.Assignment.Topics = append(resp.Assignment.Topics, kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{
@@ -189,8 +190,9 @@ func (g *Group) validateMember(id string, instanceID *string) error {
 // response.
 func (g *Group) checkEpoch(h Heartbeat) error {
 	c := g.current(h.MemberID)
-	if h.MemberEpoch == c.MemberEpoch ||
-		h.MemberEpoch < c.MemberEpoch && h.MemberEpoch == c.PreviousMemberEpoch && h.owned.isSubsetOf(c.Assigned) {
+	switch {
+	case h.MemberEpoch == c.MemberEpoch,
+		h.MemberEpoch < c.MemberEpoch && h.MemberEpoch == c.PreviousMemberEpoch && h.owned.isSubsetOf(c.Assigned):
 		return nil
 	}
 	return g.FencedEpochError(h.MemberEpoch, c.MemberEpoch, "")
@@ -268,7 +270,8 @@ func (g *Group) update(now time.Time, id string, m *Member) (resubscribed bool) 
 		g.recordEvent(now, event, id)
 	}
 	// A new regular expression bumps the group epoch only after its matching topics have been computed.
-	if topics || regex && (m.Regex == "" || g.resolved[m.Regex] != nil) || assignor != g.assignor() {
+	isNewRegexReady := regex && (m.Regex == "" || g.resolved[m.Regex] != nil)
+	if topics || isNewRegexReady || assignor != g.assignor() {
 		g.bumpEpoch(now, "a member "+string(event))
 	}
 	return topics || regex

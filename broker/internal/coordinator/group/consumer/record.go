@@ -132,7 +132,8 @@ func (v *Member) Code(c *flex.Codec) {
 		c.Tags()
 	}))
 	if c.Decoding() {
-		v.Topics, v.Regex = sortAndDedup(v.Topics), text(regex)
+		v.Topics = sortAndDedup(v.Topics)
+		v.Regex = text(regex)
 		if v.Classic != nil && len(v.Classic.Protocols) == 0 {
 			v.Classic = nil
 		}

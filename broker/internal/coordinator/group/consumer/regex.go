@@ -92,7 +92,8 @@ func (q *Query) Resolve(visible func(topic string) bool, pause func() bool) (don
 // StoreResolved stores the topics that a regular expression matched, and bumps the group epoch if they changed.
 func (g *Group) StoreResolved(now time.Time, q *Query) {
 	old := g.resolved[q.Regex]
-	if g.regexes[q.Regex] == 0 || old != nil && old.Version > q.image.Offset() && old.Version <= g.Env.Image.Offset() {
+	hasNewerResult := old != nil && old.Version > q.image.Offset() && old.Version <= g.Env.Image.Offset()
+	if g.regexes[q.Regex] == 0 || hasNewerResult {
 		return
 	}
 	g.Write(regexType, q.Regex, &ResolvedRegex{Topics: q.topics, Version: q.image.Offset(), Timestamp: now.UnixMilli()})
@@ -101,8 +102,9 @@ func (g *Group) StoreResolved(now time.Time, q *Query) {
 	leftOver := func(id string) bool {
 		return g.Members[id].Regex == q.Regex && len(g.subscribedTarget(id)) < len(g.target(id))
 	}
-	if !slices.Equal(old.topics(), q.topics) || g.Hash() != g.MetadataHash ||
-		old == nil && slices.ContainsFunc(g.MemberIDs(), leftOver) {
+	switch {
+	case !slices.Equal(old.topics(), q.topics), g.Hash() != g.MetadataHash,
+		old == nil && slices.ContainsFunc(g.MemberIDs(), leftOver):
 		g.bumpEpoch(now, "the topics that match a regular expression have changed")
 	}
 }

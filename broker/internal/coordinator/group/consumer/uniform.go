@@ -181,7 +181,8 @@ func (pl *pool) distribute(p *assignorInput) {
 			s := queues[rack][0]
 			queues[rack] = queues[rack][1:]
 			if len(s.has) < s.quota {
-				s.has, queues[rack] = append(s.has, partition), append(queues[rack], s)
+				s.has = append(s.has, partition)
+				queues[rack] = append(queues[rack], s)
 				return true
 			}
 		}

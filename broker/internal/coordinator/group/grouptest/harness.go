@@ -61,7 +61,8 @@ func Run(t *testing.T, o Options, test func(*Harness)) {
 			Overrides: append([]string{"offsets.topic.num.partitions=1", "group.coordinator.threads=1"}, o.Settings...),
 		})
 		s.Must(err)
-		s.config, s.Image = group.ConfigOf(static.Broker), metadata.EmptyImage()
+		s.config = group.ConfigOf(static.Broker)
+		s.Image = metadata.EmptyImage()
 		s.start(nil)
 		defer func() { s.stop() }()
 		test(s)

@@ -117,7 +117,8 @@ func (g *Group) Heartbeat(
 	}
 	subscribed := g.update(now, clientID, clientHost, req)
 	uninitialized, unassigned := g.pendingPartitions()
-	changed := subscribed || g.Hash() != g.MetadataHash || unassigned && g.Epoch == g.AssignmentEpoch
+	needsNewAssignment := unassigned && g.Epoch == g.AssignmentEpoch
+	changed := subscribed || g.Hash() != g.MetadataHash || needsNewAssignment
 	if changed {
 		g.bumpEpoch()
 	}

@@ -131,8 +131,10 @@ func (g *Group) validateIdle(now time.Time) error {
 }
 
 func (g *Group) begin(now time.Time, job *Job) *Job {
-	job.Group, job.Deadline = g.ID, now.Add(g.jobTimeout())
-	g.job, g.busyUntil = job, job.Deadline
+	job.Group = g.ID
+	job.Deadline = now.Add(g.jobTimeout())
+	g.job = job
+	g.busyUntil = job.Deadline
 	return job
 }
 

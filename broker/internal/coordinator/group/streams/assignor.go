@@ -206,7 +206,8 @@ func (a *assignor) ownerIn(p *process, t task) *worker {
 }
 
 func (a *assignor) assignTask(t task, w *worker, r role) {
-	w.assigned[t], a.owners[t] = r, append(a.owners[t], w)
+	w.assigned[t] = r
+	a.owners[t] = append(a.owners[t], w)
 	w.process.tasks++
 }
 

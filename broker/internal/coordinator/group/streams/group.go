@@ -138,7 +138,8 @@ func (g *Group) layout() *layout {
 				partitions[name] = int32(topic.NumPartitions())
 			}
 		}
-		t.layout, t.hash = newLayout(&t.Topology, partitions), g.Hash()
+		t.layout = newLayout(&t.Topology, partitions)
+		t.hash = g.Hash()
 	}
 	return g.topology.layout
 }

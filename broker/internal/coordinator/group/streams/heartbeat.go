@@ -138,7 +138,9 @@ func (g *Group) Heartbeat(
 		resp.StandbyTasks = after.Assigned.ids(standby)
 		resp.WarmupTasks = after.Assigned.ids(warmup)
 	}
-	if !isNew && (g.endpointsMoved || changed && g.Members[id].UserEndpoint != nil) {
+	switch {
+	case isNew:
+	case g.endpointsMoved, changed && g.Members[id].UserEndpoint != nil:
 		g.endpointEpoch++
 	}
 	g.endpointsMoved = false
@@ -158,8 +160,10 @@ func (g *Group) Heartbeat(
 func (g *Group) needsAssignment(req *request, has tasks) bool {
 	receiptEpoch := g.reports[req.MemberID].receiptEpoch
 	arrived := receiptEpoch > 0 && req.MemberEpoch >= receiptEpoch
-	return req.MemberEpoch == common.JoinEpoch ||
-		!arrived && has != nil && !maps.Equal(has, g.current(req.MemberID).Assigned)
+	if req.MemberEpoch == common.JoinEpoch {
+		return true
+	}
+	return !arrived && has != nil && !maps.Equal(has, g.current(req.MemberID).Assigned)
 }
 
 // minTaggedSessionTimeout is the default of group.min.session.timeout.ms, the lower limit in classic groups.
@@ -221,7 +225,8 @@ func (g *Group) admit(now time.Time, req *request, has tasks) error {
 func (g *Group) admitJoin(now time.Time, req *request, holder string) error {
 	predecessor := cmp.Or(holder, req.MemberID)
 	returns := g.Members[predecessor] != nil
-	if g.Size() > 1 || g.Size() == 1 && !returns {
+	isSecondMember := g.Size() == 1 && !returns
+	if g.Size() > 1 || isSecondMember {
 		if err := g.checkTopology(req.Topology); err != nil {
 			return err
 		}
@@ -277,7 +282,12 @@ func (g *Group) memberWithInstanceID(req *request) string {
 	return ""
 }
 
-func equal[T comparable](a, b *T) bool { return a == b || a != nil && b != nil && *a == *b }
+func equal[T comparable](a, b *T) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
+	return a == b || *a == *b
+}
 
 func (g *Group) leave(now time.Time, req *request) {
 	if req.MemberEpoch == common.LeaveEpoch {

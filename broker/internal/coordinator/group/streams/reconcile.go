@@ -67,7 +67,8 @@ func (g *Group) nextAssignment(id string, before *current, has tasks) *current {
 		case standby, warmup:
 			after.Assigned[t] = will
 		}
-		if target[t] == "" || was == active && target[t] != active {
+		isDemoted := was == active && target[t] != active
+		if target[t] == "" || isDemoted {
 			after.PendingRevocation[t] = was
 		}
 		if was == active {
@@ -116,7 +117,8 @@ func (v *current) isStableAt(assignmentEpoch int32) bool {
 // hasUnrevoked reports whether the member may still own a task that it must revoke.
 func (v *current) hasUnrevoked(has tasks) bool {
 	for t := range v.PendingRevocation {
-		if has == nil || has[t] == active || has[t] != "" && v.Assigned[t] == "" {
+		holdsUnassigned := has[t] != "" && v.Assigned[t] == ""
+		if has == nil || has[t] == active || holdsUnassigned {
 			return true
 		}
 	}

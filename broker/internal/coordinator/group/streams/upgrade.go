@@ -55,7 +55,8 @@ func (g *Group) hasTopology(t *Topology) bool {
 // adoptTopology stores the topology of a member that has just joined, unless it is the group's topology or the member
 // is stale.
 func (g *Group) adoptTopology(t *Topology) {
-	if g.Size() > 1 && t.Epoch <= g.topology.Epoch || g.hasTopology(t) {
+	isNotNewer := g.Size() > 1 && t.Epoch <= g.topology.Epoch
+	if isNotNewer || g.hasTopology(t) {
 		return
 	}
 	unchanged := unchangedSubtopologies(&g.topology.Topology, t)

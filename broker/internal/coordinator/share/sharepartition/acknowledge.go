@@ -36,8 +36,8 @@ type Acknowledgement struct {
 func Validate(acks []Acknowledgement, highest int8) error {
 	previous := kafka.UnknownOffset
 	for _, a := range acks {
-		if a.FirstOffset < previous || a.FirstOffset > a.LastOffset ||
-			len(a.Types) != 1 && kafka.Offset(len(a.Types)-1) != a.LastOffset-a.FirstOffset ||
+		hasWrongTypeCount := len(a.Types) != 1 && kafka.Offset(len(a.Types)-1) != a.LastOffset-a.FirstOffset
+		if a.FirstOffset < previous || a.FirstOffset > a.LastOffset || hasWrongTypeCount ||
 			slices.ContainsFunc(a.Types, func(t int8) bool { return t < Gap || t > highest }) {
 			return kerr.InvalidRequest
 		}
@@ -178,7 +178,8 @@ func (p *Partition) Expire(now time.Time) int {
 func (p *Partition) release(now time.Time, orderly bool, due func(*recordState) bool) (n int) {
 	for i := range p.runs {
 		if r := &p.runs[i]; r.state == sharestate.Acquired && due(&r.recordState) {
-			r.recordState, n = p.nextState(r.recordState, Release), n+r.len()
+			r.recordState = p.nextState(r.recordState, Release)
+			n = n + r.len()
 			if !orderly || r.count > 1 {
 				p.startBackoff(now, r)
 			}

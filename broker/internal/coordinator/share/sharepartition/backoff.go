@@ -57,7 +57,8 @@ func (p *Partition) resumeBackoff(now time.Time, f *recordState, retryAtMs int64
 func (p *Partition) EndBackoffs(now time.Time) (ended bool) {
 	for i := range p.runs {
 		r := &p.runs[i]
-		if !r.isRetrying() || r.deadline.After(now) && p.Config.HasBackoff() {
+		switch {
+		case !r.isRetrying(), r.deadline.After(now) && p.Config.HasBackoff():
 			continue
 		}
 		if r.deadline.After(now) {

@@ -330,8 +330,9 @@ func (p *Partition) compact() {
 
 // merge extends r by the run that follows it, and reports whether their states allow that.
 func (r *run) merge(next *run) bool {
-	if r.state != next.state || r.count != next.count ||
-		r.count != sharestate.MergedCount && r.recordState != next.recordState {
+	switch {
+	case r.state != next.state, r.count != next.count,
+		r.count != sharestate.MergedCount && r.recordState != next.recordState:
 		return false
 	}
 	r.end = next.end

@@ -198,8 +198,8 @@ func initialize(now time.Time, req Request, old *storedState) []Record {
 		v.State = v.Below(v.End())
 	}
 	if old != nil {
-		if old.StateEpoch == req.StateEpoch &&
-			(req.StartOffset < 0 || req.StartOffset == old.StartOffset && len(old.StateBatches) == 0) {
+		isUnchanged := req.StartOffset == old.StartOffset && len(old.StateBatches) == 0
+		if old.StateEpoch == req.StateEpoch && (req.StartOffset < 0 || isUnchanged) {
 			return nil
 		}
 		v.SnapshotEpoch = old.SnapshotEpoch + 1
@@ -243,7 +243,8 @@ func (s *Shard) Expire(now time.Time, _ coordinator.TimerKey) Result {
 		case s.image.TopicByID(key.TopicID) == nil:
 			r.Records = append(r.Records, Record{Key: key})
 		case grows:
-			v.SnapshotEpoch, v.WriteMs = v.SnapshotEpoch+1, now.UnixMilli()
+			v.SnapshotEpoch = v.SnapshotEpoch + 1
+			v.WriteMs = now.UnixMilli()
 			r.Records = append(r.Records, Record{Snapshot, key, &v})
 		}
 	}

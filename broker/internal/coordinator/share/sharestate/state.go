@@ -128,9 +128,12 @@ func overlay(start kafka.Offset, a, b []Batch) (all []Batch) {
 		for len(b) > 0 && b[0].LastOffset <= done {
 			b = b[1:]
 		}
-		if len(a) == 0 || len(b) > 0 &&
-			cmp.Or(cmp.Compare(max(b[0].FirstOffset, done+1), max(a[0].FirstOffset, done+1)),
-				compareProgress(a[0], b[0])) < 0 {
+		mustSwap := len(a) == 0
+		if len(a) > 0 && len(b) > 0 {
+			byStart := cmp.Compare(max(b[0].FirstOffset, done+1), max(a[0].FirstOffset, done+1))
+			mustSwap = cmp.Or(byStart, compareProgress(a[0], b[0])) < 0
+		}
+		if mustSwap {
 			// Swap the lists so that a holds the batch that starts first or, on a tie, the one with the more advanced
 			// delivery state.
 			a, b = b, a

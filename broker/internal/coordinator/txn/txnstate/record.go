@@ -144,7 +144,7 @@ func (Codec) Decode(key, value []byte) (Record, error) {
 // failover. Kafka fences that producer.
 func (t *Transaction) impliedPreviousEpoch() kafka.ProducerEpoch {
 	switch epoch := t.successor().Epoch; {
-	case t.Version < V2 || !t.isEnding() && !t.isComplete():
+	case t.Version < V2, !t.isEnding() && !t.isComplete():
 		return kafka.NoProducerEpoch
 	case epoch == 0:
 		return lastEpoch

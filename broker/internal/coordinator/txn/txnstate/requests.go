@@ -175,7 +175,7 @@ func (s *Shard) checkOwner(req Request) (*Transaction, Decision) {
 	switch t := s.transactions[req.TransactionalID]; {
 	case t != nil && t.isEnding():
 		return nil, retryLater(ErrEnding)
-	case t == nil || t.ID != req.ID && t.owner().ID != req.ID:
+	case t == nil, t.ID != req.ID && t.owner().ID != req.ID:
 		return nil, reject(kerr.InvalidProducerIDMapping)
 	case t.owner() != req.Producer || req.Epoch > lastEpoch:
 		return nil, reject(kerr.ProducerFenced)
@@ -294,10 +294,12 @@ func (t *Transaction) prepared(now time.Time, outcome Outcome, version Version) 
 		next.PreviousID = t.NextID
 		next.previousEpoch = kafka.NoProducerEpoch
 		if version == V2 {
-			next.NextEpoch, next.previousEpoch = FencingEpoch(t.NextEpoch), t.NextEpoch
+			next.previousEpoch = t.NextEpoch
+			next.NextEpoch = FencingEpoch(t.NextEpoch)
 		}
 	case version == V2:
-		next.Epoch, next.previousEpoch = FencingEpoch(t.Epoch), t.Epoch
+		next.previousEpoch = t.Epoch
+		next.Epoch = FencingEpoch(t.Epoch)
 	}
 	return next
 }

@@ -152,7 +152,8 @@ func (s *Server) APIVersions(version int16) kmsg.Response {
 	}
 	for key := range protocol.MaxKey + 1 {
 		api := kmsg.NewApiVersionsResponseApiKey()
-		api.ApiKey, api.MaxVersion = key, kmsg.RequestForKey(key).MaxVersion()
+		api.ApiKey = key
+		api.MaxVersion = kmsg.RequestForKey(key).MaxVersion()
 		if key == protocol.APIVersionsKey && s.MaxVersions > 0 {
 			api.MaxVersion = s.MaxVersions
 		}

@@ -204,7 +204,8 @@ func (t *Tail) matchingEnd(history []leaderepoch.Entry, from kafka.Offset) kafka
 		at := change.StartOffset
 		got, want := epochAt(history, at), epochAt(t.history, at)
 		// The newest leader omits the epochs before the newest point, which a drill may not have seen.
-		if at >= from && (got == kafka.NoLeaderEpoch || want != kafka.NoLeaderEpoch && got != want) {
+		epochsDiffer := want != kafka.NoLeaderEpoch && got != want
+		if at >= from && (got == kafka.NoLeaderEpoch || epochsDiffer) {
 			end = min(end, at)
 		}
 	}

@@ -292,7 +292,10 @@ func (p *partition) trim() {
 	}
 	start, isLeader := log.LocalLogStartOffset(), p.isLeader()
 	p.remove(func(r *run) bool {
-		return r.segment.NextOffset() <= start || !isLeader && time.Since(r.usedAt) > followerTTL
+		if r.segment.NextOffset() <= start {
+			return true
+		}
+		return !isLeader && time.Since(r.usedAt) > followerTTL
 	})
 }
 

@@ -81,7 +81,8 @@ func (l *aiven) Write(
 	var body io.Reader = src
 	if m.Compression && l.unlessCompressed {
 		buffered := bufio.NewReader(src)
-		body, m.Compression = buffered, !beginsCompressed(buffered)
+		body = buffered
+		m.Compression = !beginsCompressed(buffered)
 	}
 	t := transform{compress: m.Compression}
 	if l.keys != nil {

@@ -78,7 +78,8 @@ func describe(p remotemeta.Partition, s *remotemeta.Segment) segmentDescription 
 		StartOffset: s.Start, LastOffset: s.End - 1, MaxTimestampMs: s.MaxTimestampMs, Broker: s.Broker,
 		EventTimestampMs: s.CreatedMs, NoTxnIndex: s.NoTxnIndex, Epochs: map[kafka.LeaderEpoch]kafka.Offset{},
 	}
-	d.ID.ID, d.ID.Partition.TopicID = s.ID.String(), p.TopicID.String()
+	d.ID.ID = s.ID.String()
+	d.ID.Partition.TopicID = p.TopicID.String()
 	d.ID.Partition.Name.Topic = p.Topic
 	d.ID.Partition.Name.Partition = p.Partition
 	for _, e := range s.Epochs() {
@@ -100,7 +101,9 @@ func parseManifest(data []byte, size int32) (m manifest, chunks chunkMap, err er
 	}
 	for index := range numIndexes {
 		at := *m.Indexes.at(index)
-		if at == nil && index != TxnIndex || at != nil && (at.Position < 0 || at.Size < 0 || at.Size > maxIndexBytes) {
+		isMissing := at == nil && index != TxnIndex
+		isInvalid := at != nil && (at.Position < 0 || at.Size < 0 || at.Size > maxIndexBytes)
+		if isMissing || isInvalid {
 			return m, chunks, fmt.Errorf("the range of the %s file is missing or invalid", indexSuffixes[index])
 		}
 	}
@@ -139,7 +142,8 @@ func (index chunkIndex) parse() (chunkMap, error) {
 	switch {
 	case index.Type == "fixed" && index.LastStoredSize != nil:
 		m.stride = int64(index.StoredSize)
-		if count > 1 && !plausible(m.stride) || !plausible(int64(*index.LastStoredSize)) {
+		hasBadStride := count > 1 && !plausible(m.stride)
+		if hasBadStride || !plausible(int64(*index.LastStoredSize)) {
 			return m, errSize
 		}
 		m.storedSize = (count-1)*m.stride + int64(*index.LastStoredSize)

@@ -133,7 +133,8 @@ func (l *aiven) configure(plugin map[string]string, fsys vfs.FS) (err error) {
 	}
 	if text := plugin["chunk.size"]; text != "" {
 		size, err := strconv.ParseInt(text, 10, 32)
-		if err != nil || size < 1 || (l.compress || encrypt) && (size < minChunkSize || size > maxChunkSize) {
+		isOutOfRange := (l.compress || encrypt) && (size < minChunkSize || size > maxChunkSize)
+		if err != nil || size < 1 || isOutOfRange {
 			return fmt.Errorf("rsm.config.chunk.size is %q; set it to a number of bytes from %d to %d, such as %d",
 				text, minChunkSize, maxChunkSize, defaultChunkSize)
 		}

@@ -94,7 +94,8 @@ func (e *chunkEncoder) Read(p []byte) (int, error) {
 func (e *chunkEncoder) index(size int32) chunkIndex {
 	index := chunkIndex{Type: "fixed", ChunkSize: int32(e.chunkSize), Size: size}
 	if e.compress {
-		index.Type, index.StoredSizes = "variable", e.compressor.EncodeAll(encodeSizes(e.sizes), nil)
+		index.Type = "variable"
+		index.StoredSizes = e.compressor.EncodeAll(encodeSizes(e.sizes), nil)
 		return index
 	}
 	index.StoredSize = index.ChunkSize + e.key.overhead()

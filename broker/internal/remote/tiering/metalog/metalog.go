@@ -503,7 +503,8 @@ func (l *Log) replay(partition int32, batches []byte) error {
 			return err
 		}
 		for r, err := range b.Records(record.MaxStoredDecompressed) {
-			if b.IsControl() || err == nil && b.Offset(&r) < l.next[partition].offset {
+			switch {
+			case b.IsControl(), err == nil && b.Offset(&r) < l.next[partition].offset:
 				continue
 			}
 			var decoded remotemeta.Record

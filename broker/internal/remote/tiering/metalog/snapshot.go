@@ -66,7 +66,8 @@ func (h *snapshotHeader) code(c *flex.Codec) {
 func (l *Log) saveSnapshot(isLast bool) {
 	l.mu.Lock()
 	unsaved := l.unsaved
-	if unsaved == 0 || len(l.lost) > 0 || !isLast && unsaved < max(minUnsaved, l.index.Len()/10) {
+	isDue := isLast || unsaved >= max(minUnsaved, l.index.Len()/10)
+	if unsaved == 0 || len(l.lost) > 0 || !isDue {
 		l.mu.Unlock()
 		return
 	}

@@ -34,7 +34,13 @@ func (x *Index) Apply(r Record) bool {
 		list = &segmentList{}
 	}
 	before := len(list.segments)
-	if r.Update && !list.update(&r) || !r.Update && !list.add(r.Segment) {
+	var isChanged bool
+	if r.Update {
+		isChanged = list.update(&r)
+	} else {
+		isChanged = list.add(r.Segment)
+	}
+	if !isChanged {
 		return false
 	}
 	x.changes++
@@ -69,7 +75,8 @@ func (l *segmentList) add(s Segment) bool {
 
 func (l *segmentList) update(r *Record) bool {
 	i := l.find(r.Segment.ID)
-	if i < 0 || r.Segment.State <= l.segments[i].State || r.IfUnfinished && l.segments[i].State != CopyStarted {
+	switch {
+	case i < 0, r.Segment.State <= l.segments[i].State, r.IfUnfinished && l.segments[i].State != CopyStarted:
 		return false
 	}
 	if r.Segment.State == DeleteFinished {
@@ -141,7 +148,10 @@ func (x *Index) All() iter.Seq2[Partition, []*Segment] {
 }
 
 // Clear removes all segments.
-func (x *Index) Clear() { x.partitions, x.len = nil, 0 }
+func (x *Index) Clear() {
+	x.partitions = nil
+	x.len = 0
+}
 
 // Finished returns the records that add a segment in the state CopyFinished, or finish its upload if it is known.
 func Finished(p Partition, s *Segment, broker kafka.NodeID, nowMs int64) []Record {

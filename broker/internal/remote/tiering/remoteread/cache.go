@@ -249,7 +249,8 @@ func (c *Cache) lookupLocked(k key) *entry {
 	if e == nil || e.waiters != nil || e.err == nil {
 		return e
 	}
-	if age := time.Since(e.loadedAt); age < cache.FailureTTL || IsDamage(e.err) && age < damageTTL {
+	switch age := time.Since(e.loadedAt); {
+	case age < cache.FailureTTL, IsDamage(e.err) && age < damageTTL:
 		return e
 	}
 	c.removeLocked(e)

@@ -317,7 +317,8 @@ func (c *Cache) download(ctx context.Context, p remotemeta.Partition, at positio
 		c.rememberEnds(table, at, chunkEnds{records: min(recordsEnd, end), batches: end})
 	}
 	if IsDamage(err) && ch.records.Size() > 0 {
-		ch.damage, err = err, nil // Consumers can still read up to the damage.
+		ch.damage = err
+		err = nil // Consumers can still read up to the damage.
 	}
 	if err != nil {
 		discard([]*chunk{ch})

@@ -263,7 +263,8 @@ func (s *Segment) checkFirstBatch(part span, batches []byte) error {
 	case err != nil: // The message is older than Kafka 0.11, and has no base offset.
 	case part.position == 0 && s.Dense && b.BaseOffset() != s.Start:
 		return damaged("records", fmt.Errorf("they begin at offset %d and not at %d", b.BaseOffset(), s.Start))
-	case part.position > 0 && (b.LastOffset() > part.first || s.ByMoldau() && b.LastOffset() != part.first):
+	case part.position > 0 && b.LastOffset() > part.first,
+		part.position > 0 && s.ByMoldau() && b.LastOffset() != part.first:
 		return damaged("records or offset index", fmt.Errorf("the batch at position %d ends at offset %d and not at %d",
 			part.position, b.LastOffset(), part.first))
 	}

@@ -41,7 +41,10 @@ func (c *Cache) canSkipChunk(at position, from, upTo kafka.Offset) bool {
 		return false
 	}
 	ends := table.ends[at.n]
-	return c.expectedSizeLocked(at) == 0 || ends.batches > 0 && ends.records <= from && ends.batches < upTo
+	if c.expectedSizeLocked(at) == 0 {
+		return true
+	}
+	return ends.batches > 0 && ends.records <= from && ends.batches < upTo
 }
 
 // canSkip reports whether the only chunk of a piece has been evicted, and had only placeholders. It needs no table,
