@@ -133,7 +133,7 @@ func (c *cursor) fill(log *storage.Log, e *journal.Entry) error {
 	for b := range journal.Batches(data) {
 		e.From = min(e.From, b.BaseOffset())
 		e.To = b.NextOffset()
-		size = size + len(b)
+		size += len(b)
 		if b.IsReference() {
 			c.referencesEnd = e.To
 		}

@@ -286,7 +286,7 @@ func equal[T comparable](a, b *T) bool {
 	if a == nil || b == nil {
 		return a == b
 	}
-	return a == b || *a == *b
+	return *a == *b
 }
 
 func (g *Group) leave(now time.Time, req *request) {

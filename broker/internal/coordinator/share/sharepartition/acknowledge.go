@@ -179,7 +179,7 @@ func (p *Partition) release(now time.Time, orderly bool, due func(*recordState) 
 	for i := range p.runs {
 		if r := &p.runs[i]; r.state == sharestate.Acquired && due(&r.recordState) {
 			r.recordState = p.nextState(r.recordState, Release)
-			n = n + r.len()
+			n += r.len()
 			if !orderly || r.count > 1 {
 				p.startBackoff(now, r)
 			}

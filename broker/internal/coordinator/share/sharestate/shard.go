@@ -243,7 +243,7 @@ func (s *Shard) Expire(now time.Time, _ coordinator.TimerKey) Result {
 		case s.image.TopicByID(key.TopicID) == nil:
 			r.Records = append(r.Records, Record{Key: key})
 		case grows:
-			v.SnapshotEpoch = v.SnapshotEpoch + 1
+			v.SnapshotEpoch++
 			v.WriteMs = now.UnixMilli()
 			r.Records = append(r.Records, Record{Snapshot, key, &v})
 		}
