@@ -100,7 +100,8 @@ func TestAbortedRecordsWaitOnlyForAShareGroupThatReceivesThem(t *testing.T) {
 	n.alterGroup("strict", "share.isolation.level", "read_committed")
 	startShareGroup(t, n.admin(), "strict", "jobs")
 	startShareGroup(t, n.admin(), "workers", "jobs")
-	producer := n.client(kgo.TransactionalID("shop"), kgo.ProducerLinger(0))
+	// On a busy machine, thousands of round trips take longer than the default timeout of a transaction.
+	producer := n.client(kgo.TransactionalID("shop"), kgo.ProducerLinger(0), kgo.TransactionTimeout(15*time.Minute))
 	var end int64
 	abort := func(batches int) {
 		must.OK(t, producer.BeginTransaction())

@@ -239,8 +239,8 @@ func TestWriteRecorderSeesLocksAndFlags(t *testing.T) {
 	}
 	got := recordWrites(s, recordWrites(s, nil, run), run).names()
 	want := []string{
-		"broker.counters.reverted", "broker.state.locked", "broker.state.read", "broker.state.setAgain",
-		"broker.state.write",
+		"node.counters.reverted", "node.state.locked", "node.state.read", "node.state.setAgain",
+		"node.state.write",
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
