@@ -102,8 +102,12 @@ func TestEqualBatchConfirmsACopyOnlyAfterTheSourceHasFailedOver(t *testing.T) {
 		sourceEpoch, ownEpoch kafka.LeaderEpoch
 		isOriginal            bool
 	}{
-		{1, 3, 0, true}, {1, 2 + threshold, 0, true}, {1, 3 + threshold, 0, false}, {1, 3 + threshold, 4, true},
-		{0, 3, 0, false}, {0, 3, 4, true},
+		{1, 3, 0, true},
+		{1, 2 + threshold, 0, true},
+		{1, 3 + threshold, 0, false},
+		{1, 3 + threshold, 4, true},
+		{0, 3, 0, false},
+		{0, 3, 4, true},
 	} {
 		p := newProbe(r, route{epoch: test.sourceEpoch}, test.end)
 		p.content = contentSame

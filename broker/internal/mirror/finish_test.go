@@ -80,8 +80,10 @@ func TestFailoverReportsTheTransactionsThatItMayHaveCut(t *testing.T) {
 		PartitionStatus{
 			Partition: mirrortag.Partition{CompleteAtMs: 90},
 			Commits: []producerstate.Commit{
-				{ProducerID: 1, Epoch: 5, AtMs: 49}, {ProducerID: 2, Epoch: 5, AtMs: 50},
-				{ProducerID: 3, Epoch: 6, AtMs: 10}, {ProducerID: 4, Epoch: 4, AtMs: 60},
+				{ProducerID: 1, Epoch: 5, AtMs: 49},
+				{ProducerID: 2, Epoch: 5, AtMs: 50},
+				{ProducerID: 3, Epoch: 6, AtMs: 10},
+				{ProducerID: 4, Epoch: 4, AtMs: 60},
 			},
 		})
 	outcome := newReporter("east", status).outcome(status.image.Topic("a"))

@@ -261,7 +261,9 @@ func TestLastNodesShutDownPromptlyWithoutQuorum(t *testing.T) {
 func TestControllersJoinARunningCluster(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, bootstrapServers, "controller.quorum.auto.join.enable=true")
-	for i, o := range []logdirs.FormatOptions{{Standalone: true}, {NoInitialControllers: true}, {NoInitialControllers: true}} {
+	for i, o := range []logdirs.FormatOptions{
+		{Standalone: true}, {NoInitialControllers: true}, {NoInitialControllers: true},
+	} {
 		if _, err := Format(t.Context(), c.configs[i], o); err != nil {
 			t.Fatal(err)
 		}
@@ -301,7 +303,8 @@ func TestFormatRefusesToCreateAClusterBesideARunningOne(t *testing.T) {
 					t.Fatalf("%+v: got %v, want the hint %q", o, err, want)
 				}
 			}
-			if _, err := Format(t.Context(), c.configs[1], logdirs.FormatOptions{NoInitialControllers: true}); err != nil {
+			joining := logdirs.FormatOptions{NoInitialControllers: true}
+			if _, err := Format(t.Context(), c.configs[1], joining); err != nil {
 				t.Fatal(err)
 			}
 			// An init container runs the same command before every start.
@@ -391,7 +394,9 @@ func TestFormatValidatesQuorumOptions(t *testing.T) {
 		"standalone with static voters": {static, logdirs.FormatOptions{Standalone: true}, "controller.quorum.voters"},
 		"no cluster id":                 {withoutClusterID, logdirs.FormatOptions{}, "--cluster-id"},
 		"initial controllers without this node": {
-			dynamic, logdirs.FormatOptions{InitialControllers: []string{"2@localhost:1:" + id.String()}}, "node.id is 1",
+			dynamic,
+			logdirs.FormatOptions{InitialControllers: []string{"2@localhost:1:" + id.String()}},
+			"node.id is 1",
 		},
 		"controller without directory ID": {
 			dynamic, logdirs.FormatOptions{InitialControllers: []string{"1@localhost:9093"}}, "directory-id",
@@ -404,7 +409,8 @@ func TestFormatValidatesQuorumOptions(t *testing.T) {
 			t.Errorf("%s: %v, want %q", name, err, test.want)
 		}
 	}
-	f, err := Format(t.Context(), dynamic, logdirs.FormatOptions{InitialControllers: []string{"1@localhost:1:" + id.String()}})
+	valid := logdirs.FormatOptions{InitialControllers: []string{"1@localhost:1:" + id.String()}}
+	f, err := Format(t.Context(), dynamic, valid)
 	if err != nil || f.DirectoryID != id.String() || f.ClusterID != "MoldauTestCluster00001" {
 		t.Errorf("%+v, %v", f, err)
 	}

@@ -83,7 +83,8 @@ func keepBeating(t *testing.T, n *testNode, store *memstore.Store) (stop func())
 }
 
 func (n *testNode) markCopy(takeOverStore bool) {
-	must.OK(n.t, FormatCopy(n.cfg, logdirs.CopyMark{ClusterID: kafka.NewUUID().String(), TakesOverStore: takeOverStore}))
+	mark := logdirs.CopyMark{ClusterID: kafka.NewUUID().String(), TakesOverStore: takeOverStore}
+	must.OK(n.t, FormatCopy(n.cfg, mark))
 }
 
 func TestCopyTakesOverTheStoreOnlyOnRequestAndIfTheOriginalHasStopped(t *testing.T) {

@@ -249,8 +249,8 @@ type partitionStatus struct {
 	size int
 	// failed is true if the partition's result is an error. The other fields are then not set.
 	failed bool
-	// redirected is true if the client must truncate its log or fetch from another replica. It is computed only when
-	// the request arrives, not again during a long poll.
+	// redirected is true if the client must truncate its log or fetch from another replica. During a long poll, it is
+	// computed again only for remote records.
 	redirected bool
 	// endsEarly is true if the available records end at a log segment boundary, so that waiting cannot make the
 	// response larger. It is computed only when a long poll checks for new records. A short read does not set it,

@@ -29,7 +29,9 @@ type bug struct {
 
 var cores = []string{"./cores", "-seeds=0:5000"}
 
-var consumers = []string{"../coordinator/group", "-run=TestConsumerGroupKeepsInvariantsUnderRandomFaults", "-consumer-seeds=3000"}
+var consumers = []string{
+	"../coordinator/group", "-run=TestConsumerGroupKeepsInvariantsUnderRandomFaults", "-consumer-seeds=3000",
+}
 
 var shares = []string{"../coordinator/group", "-run=TestShareGroupKeepsInvariantsUnderRandomFaults", "-share-seeds=500"}
 

@@ -40,9 +40,9 @@ func (f feature) conflict(overrides map[string]string, v values) string {
 	return ""
 }
 
-// Mode describes how a partition differs from one in Apache Kafka (ADR 29). The zero value is a Kafka partition, with or
-// without tiered storage. The general code of the log, the replicas and the record APIs reads only the Mode, and does
-// not know which feature has set it.
+// Mode describes how a partition differs from one in Apache Kafka (ADR 29). The zero value is a Kafka partition, with
+// or without tiered storage. The general code of the log, the replicas and the record APIs reads only the Mode, and
+// does not know which feature has set it.
 type Mode struct {
 	// Headers selects the check of the headers in a client's batch.
 	Headers HeaderCheck

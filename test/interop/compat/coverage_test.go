@@ -109,8 +109,8 @@ func neverSucceeds(api apiVersion) bool {
 		// Apache Kafka's controller has no handlers for describing SCRAM credentials and delegation tokens.
 		return api.controller
 	case kmsg.DescribeACLs, kmsg.CreateACLs, kmsg.DeleteACLs:
-		// ACL requests always fail, because the compared nodes have no authorizer. broker/internal/node/acl_matrix_test.go compares
-		// nodes that have one.
+		// ACL requests always fail, because the compared nodes have no authorizer.
+		// broker/internal/node/acl_matrix_test.go compares nodes that have one.
 		return true
 	case kmsg.StreamsGroupTopologyDescriptionUpdate:
 		return true // The compared nodes store no descriptions. test/interop/kafkatests runs Kafka's tests of this API.

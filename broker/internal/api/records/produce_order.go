@@ -19,8 +19,8 @@ import (
 // connection get NOT_ENOUGH_REPLICAS until it has sent the first one again, or has not done so for 30 seconds. Kafka
 // can append the later batches, and then never accepts the first.
 type batchOrder struct {
-	// isUsed is false until a batch is rejected or deferred, so that a steady producer pays nothing. Only the handler of
-	// the connection's current request uses it.
+	// isUsed is false until a batch is rejected or deferred, so that a steady producer pays nothing. Only the handler
+	// of the connection's current request uses it.
 	isUsed bool
 
 	mu   sync.Mutex // mu guards core, because a deferred batch is settled on another goroutine.

@@ -1,7 +1,7 @@
 package controller
 
 import (
-	"context"
+	"context" //nolint:depguard // Package rpc passes a context to each handler, but none of these waits.
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"

@@ -155,7 +155,7 @@ func TestUploadsArePacedAfterABurstUnlessTheObjectIsFull(t *testing.T) {
 		p.wantUploads(uploadBurst)
 		time.Sleep(testInterval - 1) // The time is virtual.
 		p.wantUploads(uploadBurst)
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		p.wantUploads(uploadBurst + 1)
 		p.send(newTestWrite("alice", testBufferBytes/4))
 		p.wantUploads(uploadBurst + 2)

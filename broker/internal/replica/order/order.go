@@ -25,8 +25,10 @@ import (
 )
 
 const (
-	// RejectedTTL and DeferredTTL are the times after which a producer is assumed to have given up a batch.
-	RejectedTTL, DeferredTTL = 30 * time.Second, time.Minute
+	// RejectedTTL is the time after which a producer is assumed to have given up a rejected batch.
+	RejectedTTL = 30 * time.Second
+	// DeferredTTL is like RejectedTTL for a deferred batch.
+	DeferredTTL = time.Minute
 	// RerouteTTL is the time that a producer gets to retry the batches that it has sent to another broker.
 	RerouteTTL = 10 * time.Second
 	// MaxRejected is the number of rejected batches that a Connection remembers.
@@ -91,8 +93,8 @@ func (o *outstanding) hasExpired(now time.Time) bool {
 
 // Connection tracks the outstanding batches of one client connection. The zero value is ready to use.
 //
-// For each batch, the caller calls Receive, and then Reject or Defer if that applies, before it receives the next batch
-// of the same partition. It calls Settle once for each deferred batch, at any later time.
+// For each batch, the caller calls Receive, and then Reject or Defer if that applies, before it receives the next
+// batch. It calls Settle once for each deferred batch, at any later time.
 type Connection struct {
 	// partitions has no empty element. Each has at most one rejected batch per producer, which is the earliest, and at
 	// most maxDeferred deferred ones, which all belong to one producer.
@@ -103,6 +105,8 @@ type Connection struct {
 	// batch with a sequence number above 0 is assumed to follow such a batch, unless it is a known retry.
 	overflowedAt time.Time
 	sweptAt      time.Time
+	// replacedDeferred is true if the batch of the last call of Receive has replaced a deferred one.
+	replacedDeferred bool
 }
 
 // Receive returns the predecessor of a batch. A producer retries in order, so the batch replaces the outstanding ones
@@ -112,6 +116,7 @@ func (c *Connection) Receive(b Batch) Predecessor {
 	c.sweep(now)
 	predecessor := None
 	isKnownRetry := false
+	c.replacedDeferred = false
 	c.remove(b.Partition, func(o *outstanding) bool {
 		switch {
 		case o.hasExpired(now):
@@ -123,6 +128,7 @@ func (c *Connection) Receive(b Batch) Predecessor {
 			return false
 		}
 		isKnownRetry = isKnownRetry || o.reason == Rejected
+		c.replacedDeferred = c.replacedDeferred || o.reason == Deferred
 		return true
 	})
 	if b.Sequence > 0 && !isKnownRetry && now.Sub(c.overflowedAt) < RejectedTTL {
@@ -131,10 +137,13 @@ func (c *Connection) Receive(b Batch) Predecessor {
 	return predecessor
 }
 
-// Reject records that a batch has got an error after which its producer sends the records again.
+// Reject records that a batch has got an error after which its producer sends the records again. The retry of
+// a deferred batch still counts as deferred.
 func (c *Connection) Reject(b Batch) {
 	isEarlier := func(o outstanding) bool { return o.reason == Rejected && o.hasProducerOf(&b) }
 	switch {
+	case c.replacedDeferred:
+		c.Defer(b)
 	case slices.ContainsFunc(c.partitions[b.Partition], isEarlier):
 	case c.rejected == MaxRejected:
 		c.overflowedAt = b.ReceivedAt

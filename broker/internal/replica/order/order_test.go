@@ -181,6 +181,15 @@ func TestOutcomeOfAnEarlierAttemptDoesNotSettleItsRetry(t *testing.T) {
 	wantPredecessor(t, &c, batch(1, 1, time.Second), Deferred)
 }
 
+func TestRejectedRetryOfADeferredBatchStillCountsAsDeferred(t *testing.T) {
+	var c Connection
+	c.Defer(batch(1, 5, 0))
+	c.Settle(batch(1, 5, 0), Retriable)
+	wantPredecessor(t, &c, batch(1, 5, time.Second), None)
+	c.Reject(batch(1, 5, time.Second))
+	wantPredecessor(t, &c, batch(1, 6, time.Second), Deferred)
+}
+
 func TestMemoryIsBoundedAndOverflowIsSafe(t *testing.T) {
 	var c Connection
 	for producer := range kafka.ProducerID(2 * MaxRejected) {
