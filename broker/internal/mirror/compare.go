@@ -348,7 +348,7 @@ func hasSameRecords(local, source record.Batch) bool {
 func hasHoles(b record.Batch) bool { return b.Count() <= b.LastOffsetDelta() }
 
 // findAborted sets aborted and undecided for the partitions that have local records after common. A committed read of
-// an offset lists each aborted transaction that spans it.
+// one header lists each aborted transaction that spans its offset. A larger read from Moldau's tier may omit some.
 func (l leader) findAborted(ctx context.Context, probes []*probe) {
 	for chunk := range slices.Chunk(selectProbes(probes, (*probe).isCut), probesPerFetch) {
 		l.read(ctx, chunk, replica.ReadCommitted, func(*probe) int { return record.HeaderSize },

@@ -49,6 +49,16 @@ type Query struct {
 	WithAborted bool
 }
 
+// needsAborted reports whether a read from a chunk must search for aborted transactions.
+//
+// The search can download the indexes of many segments. A consumer needs no result if the chunk has no transactional
+// batch. A read that has room only for a header does not come from such a consumer. A mirror sends it to learn which
+// aborted transactions span the offset, including those that have no record in this chunk.
+func (q *Query) needsAborted(ch *chunk) bool {
+	isHeaderOnly := q.MaxBytes > 0 && q.MaxBytes <= record.HeaderSize
+	return q.WithAborted && (ch.transactional || isHeaderOnly)
+}
+
 // Result is the result of Read.
 type Result struct {
 	Records segment.Slice
@@ -104,7 +114,7 @@ func (c *Cache) Read(l *Log, q Query) (result Result, err error) {
 			if result.Records, found, err = ch.records.Read(q.From, q.MaxBytes, upTo, q.MinOne); err != nil || !found {
 				return true, err
 			}
-			if q.WithAborted && ch.transactional && result.Records.Size > 0 {
+			if q.needsAborted(ch) && result.Records.Size > 0 {
 				result.Aborted, err = c.abortedIn(l, at, ch, &result.Records, q.From, upTo)
 			}
 			return false, err

@@ -279,6 +279,29 @@ func TestAbortedTransactionsAreTakenFromTheTierWhereItOverlapsTheDisk(t *testing
 	})
 }
 
+// A failback reads one header to learn which aborted transactions span an offset. If the list lacked one, the failback
+// would take its records for committed ones, and would discard the only committed copy without saving it.
+func TestReadOfAHeaderListsEveryAbortedTransactionThatSpansIt(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		txn := segment.AbortedTxn{ProducerID: 7, FirstOffset: 5, LastOffset: 25, LastStableOffset: 26}
+		f := newFixture(t, 3, 10, txn) // No batch is transactional.
+		f.log.LocalAborted = func(_, _ kafka.Offset) ([]segment.AbortedTxn, error) { return nil, nil }
+		for offset, want := range map[kafka.Offset]bool{4: false, 5: true, 15: true, 25: true, 26: false} {
+			for _, isFirstPartition := range []bool{true, false} {
+				q := Query{From: offset, UpTo: 30, MaxBytes: record.HeaderSize, WithAborted: true}
+				q.MinOne = isFirstPartition
+				got, err := await(t.Context(), func() (Result, error) { return f.Read(f.log, q) })
+				got.Records.Release()
+				// A reader repeats a read that has returned nothing.
+				hasHeader := got.Records.Size >= record.HeaderSize || isFirstPartition
+				if err != nil || hasHeader && slices.Contains(got.Aborted, txn) != want {
+					t.Errorf("%+v: got %v and the error %v, want the transaction: %t", q, got.Aborted, err, want)
+				}
+			}
+		}
+	})
+}
+
 func TestRepairedObjectIsDownloadedAgain(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		f := newFixture(t, 1, 10)
