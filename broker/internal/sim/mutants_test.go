@@ -233,8 +233,8 @@ var bugs = []bug{
 	{
 		name:       "omit aborted transactions from remote reads",
 		file:       "remote/tiering/remoteread/read.go",
-		right:      "q.WithAborted && ch.transactional",
-		wrong:      "false",
+		right:      "q.WithAborted && (ch.transactional || isHeaderOnly)",
+		wrong:      "false && isHeaderOnly",
 		simulation: storeArgs("slow store"),
 		violation:  "aborted read|zombie",
 	},
