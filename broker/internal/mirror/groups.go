@@ -18,6 +18,7 @@ import (
 	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 )
 
 // This file keeps the local groups in their places when a failover or a failback changes the end of a log.
@@ -161,6 +162,9 @@ func (s *Service) findLocalQueues(ctx context.Context, mirror string) (map[strin
 // gatherGroups returns each broker's result of LocalGroups. It fails if some groups may be missing.
 func (s *Service) gatherGroups(ctx context.Context, image *metadata.Image, args GroupsArgs) (all []Groups, _ error) {
 	for _, r := range peer.CallEach(ctx, s.brokers, image.UnfencedBrokers(), LocalGroups, args, s.LocalGroups) {
+		if errors.Is(r.Err, rpc.ErrUnsupported) {
+			r.Err = fmt.Errorf("broker %d runs an earlier release; finish the upgrade", r.Broker)
+		}
 		if err := cmp.Or(r.Err, checkGroupCoordinators(image)); err != nil {
 			return nil, unavailable(fmt.Errorf("cannot read the local groups: %w", err))
 		}

@@ -158,11 +158,15 @@ func (b *brokerServer) backupCalls() []rpc.Handler {
 		hideTopics(rc, status.Points)
 		return status, nil
 	}
-	start := func(context.Context, *request.Context, struct{}) (string, error) {
+	start := func(_ context.Context, rc *request.Context, _ struct{}) (string, error) {
 		if backups == nil {
 			return "", errors.New("the cluster has no store for backups: start its nodes with --store URL")
 		}
-		return backups.Start()
+		id, err := backups.Start()
+		if err == nil {
+			b.shared.audit.RecordCall(rc, storetag.StartBackup.Name, []string{"restore point " + id}, nil)
+		}
+		return id, err
 	}
 	calls := []rpc.Handler{
 		rpc.Handle(storetag.DescribeBackups, describe),

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
@@ -14,9 +15,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/api/routing"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka/acl"
 	"moldau.dev/moldau/internal/kafka/extension/rpc"
+	"moldau.dev/moldau/internal/kafka/extension/storetag"
 	"moldau.dev/moldau/internal/objstore/memstore"
 )
 
@@ -69,6 +72,33 @@ func TestPrivateCallsAreRefused(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestPrivateCallsThatChangeDataAreAudited(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "audit")
+	n := startNodeOnDisk(t, securedSettings("moldau.audit.file="+file, "moldau.store.url=file://"+t.TempDir())...)
+	root := n.client(loginAs("root"))
+	send := root.SeedBrokers()[0].Request
+	must.Get(kadm.NewClient(root).CreateTopic(t.Context(), 1, 1, nil, "t"))(t)
+	must.OK(t, root.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr())
+
+	deletion := kmsg.DeleteRecordsRequest{TimeoutMillis: 60_000, Topics: []kmsg.DeleteRecordsRequestTopic{
+		{Topic: "t", Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: 1}}},
+	}}
+	forwarded := routing.Forwarded{Key: deletion.Key(), Body: deletion.AppendTo(nil)}
+	must.Get(rpc.Call(t.Context(), send, routing.ForwardCall, forwarded))(t)
+	awaitAuditLine(t, file, "change User:root 127.0.0.1 DeleteRecords partition t-0 before offset 1")
+
+	must.Get(rpc.Call(t.Context(), send, storetag.StartCheck, storetag.CheckArgs{DeleteOrphans: true}))(t)
+	awaitAuditLine(t, file, "change User:root 127.0.0.1 start-check delete the orphans")
+
+	var point string
+	must.Eventually(t, "the broker starts a backup", func() (err error) {
+		point, err = rpc.Call(t.Context(), send, storetag.StartBackup, struct{}{})
+		return err
+	})
+	awaitAuditLine(t, file, "change User:root 127.0.0.1 start-backup restore point "+point)
 }
 
 var (

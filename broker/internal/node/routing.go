@@ -30,7 +30,7 @@ func (b *brokerServer) enableRouting(h *api.Handlers) {
 	forwarded := routing.Handlers{
 		kmsg.ListOffsets:          request.Adapt(h.Records.ListOffsets),
 		kmsg.OffsetForLeaderEpoch: request.Adapt(h.Records.OffsetForLeaderEpoch),
-		kmsg.DeleteRecords:        request.Adapt(h.Records.DeleteRecords),
+		kmsg.DeleteRecords:        s.audit.RecordChanges(request.Adapt(h.Records.DeleteRecords)),
 		kmsg.WriteTxnMarkers:      request.Adapt(h.Transactions.WriteTxnMarkers),
 	}
 	h.Cluster.Calls = append(h.Cluster.Calls,

@@ -271,10 +271,13 @@ func (b *brokerServer) storeCalls() []rpc.Handler {
 		}
 		return result, nil
 	}
-	check := func(_ context.Context, _ *request.Context, args storetag.CheckArgs) (storetag.CheckStatus, error) {
+	check := func(_ context.Context, rc *request.Context, args storetag.CheckArgs) (storetag.CheckStatus, error) {
 		if b.tier == nil {
 			return storetag.CheckStatus{}, kafka.Errorf(kerr.InvalidRequest,
 				"this broker has no object store: start it with --store")
+		}
+		if args.DeleteOrphans {
+			b.shared.audit.RecordCall(rc, storetag.StartCheck.Name, []string{"delete the orphans in the store"}, nil)
 		}
 		return b.tier.StartCheck(args), nil
 	}

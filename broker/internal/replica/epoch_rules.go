@@ -22,7 +22,8 @@ type epochRules struct {
 	writeErr, markerErr error
 	// dropsLateMarkers is true if the log has no records of local transactions that are still open.
 	dropsLateMarkers bool
-	// truncatesCommitted is true if a leader may have removed committed records.
+	// truncatesCommitted is true if a follower must obey a leader that lacks records below the follower's high
+	// watermark. A failback makes the leader discard such records.
 	truncatesCommitted bool
 	// needsAllReplicas is true if CheckReplicated must also wait for the replicas outside the ISR.
 	needsAllReplicas bool

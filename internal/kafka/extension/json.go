@@ -7,9 +7,20 @@ import (
 )
 
 // Has reports whether a tagged field is present.
-func Has(tags *kmsg.Tags, tag uint32) (found bool) {
-	tags.Each(func(key uint32, _ []byte) { found = found || key == tag })
+func Has(tags *kmsg.Tags, tag uint32) bool {
+	_, found := Field(tags, tag)
 	return found
+}
+
+// Field returns the content of a tagged field without copying it, and reports whether the field is present.
+func Field(tags *kmsg.Tags, tag uint32) (content []byte, found bool) {
+	tags.Each(func(key uint32, value []byte) {
+		if key == tag {
+			content = value
+			found = true
+		}
+	})
+	return content, found
 }
 
 // PutJSON stores value as JSON in a tagged field. value must be of a type for which json.Marshal cannot fail.
@@ -26,11 +37,7 @@ func GetJSON[T any](tags *kmsg.Tags, tag uint32, maxSize int) (value T, ok bool)
 }
 
 // DecodeJSON is like GetJSON, but decodes into the value that target points to.
-func DecodeJSON(tags *kmsg.Tags, tag uint32, maxSize int, target any) (ok bool) {
-	tags.Each(func(key uint32, text []byte) {
-		if key == tag && len(text) <= maxSize {
-			ok = json.Unmarshal(text, target) == nil
-		}
-	})
-	return ok
+func DecodeJSON(tags *kmsg.Tags, tag uint32, maxSize int, target any) bool {
+	text, found := Field(tags, tag)
+	return found && len(text) <= maxSize && json.Unmarshal(text, target) == nil
 }

@@ -19,8 +19,8 @@ const highOffset, highEpoch = 1<<48 - 1, 1<<19 - 1
 //   - WithOutputMarks encodes the marks of output partitions. There can be hundreds for one topic, so they share the
 //     topic and have partition numbers. They are optional, and Shortened removes them.
 //
-// Neither can be removed. Release 0.3.0 commits both, so both must be read. Its instances also read the offsets that
-// newer ones commit during a rolling upgrade, so both must be written.
+// The code needs both encodings. Release 0.3.0 commits both, so both must be read. Its instances also read the offsets
+// that newer ones commit during a rolling upgrade, so both must be written.
 
 // Mark is a position in the task's partition of a topic. Unlike a bare offset, it identifies the history of that log.
 // The shell commits marks in the metadata of the offsets. A Task never sees them. They are lost if another program

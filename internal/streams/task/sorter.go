@@ -275,7 +275,8 @@ func (s *sorter) continueFullRound(now time.Time, p *Progress) bool {
 	return true
 }
 
-// start takes a mark and starts a round, as far as the state allows. It reports whether a round is running.
+// start offers r a mark for the records that are buffered now. If r has a mark and no running round, it starts one as
+// soon as p is at least as recent as that mark. It reports whether a round is running.
 func (s *sorter) start(r *sortRound, kind roundKind, now time.Time, p *Progress) bool {
 	current := mark{at: now, highest: noTime, work: s.arrivals}
 	for _, b := range s.buffers {

@@ -95,8 +95,9 @@ type write struct {
 
 // produceConnection is the state of a connection that outlives its Produce requests.
 type produceConnection struct {
-	order   batchOrder
-	uploads uploadSession
+	order batchOrder
+	// uploads is nil until the first deferred write. It is set once, by the handler of a request.
+	uploads *uploadSession
 }
 
 var produceRequestPool sync.Pool

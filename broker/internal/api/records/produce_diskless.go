@@ -20,20 +20,15 @@ import (
 type (
 	deferredWrite         = diskless.Write
 	forwardedVerification = diskless.Verification
+	uploadSession         = diskless.Session
 )
-
-// uploadSession is the state of a connection for its deferred writes.
-type uploadSession struct {
-	// session is nil until the first deferred write. It is set once, by the handler of a request.
-	session *diskless.Session
-}
 
 // mustDefer reports whether a write to a replica must go through package diskless.
 func (p *produceRequest) mustDefer(w *write, r *replica.Replica) bool {
 	if w.forwarded != nil {
 		return true
 	}
-	service, session := p.handlers.Diskless, p.conn.uploads.session
+	service, session := p.handlers.Diskless, p.conn.uploads
 	mayApply := session != nil || r.Log().Mode().UploadsFirst
 	return service != nil && mayApply && service.Takes(session, r, p.rc.IsSameRack())
 }
@@ -116,10 +111,10 @@ func (p *produceRequest) deferWrite(
 
 // submitDeferred continues a request with deferred writes. The connection's next request can then join their upload.
 func (p *produceRequest) submitDeferred() {
-	r, uploads := p.request, &p.conn.uploads
-	if uploads.session == nil {
-		uploads.session = new(diskless.Session)
+	if p.conn.uploads == nil {
+		p.conn.uploads = new(uploadSession)
 	}
+	r, uploads := p.request, p.conn.uploads
 	var deferred []*diskless.Write
 	for i := range p.writes {
 		if d := p.writes[i].deferred; d != nil {
@@ -127,7 +122,7 @@ func (p *produceRequest) submitDeferred() {
 		}
 	}
 	if p.req.Acks == int16(replica.AcksNone) {
-		r.Mute(p.handlers.Diskless.Submit(uploads.session, deferred, p.rc.IsSameRack(), p.settleUnacknowledged()))
+		r.Mute(p.handlers.Diskless.Submit(uploads, deferred, p.rc.IsSameRack(), p.settleUnacknowledged()))
 		p.finishUnacknowledged(p.buildResponse())
 		return
 	}
@@ -139,7 +134,7 @@ func (p *produceRequest) submitDeferred() {
 			p.await()
 		}
 	}
-	r.Mute(p.handlers.Diskless.Submit(uploads.session, deferred, p.rc.IsSameRack(), join))
+	r.Mute(p.handlers.Diskless.Submit(uploads, deferred, p.rc.IsSameRack(), join))
 	r.Release()
 	r.Park()
 	join()
@@ -183,5 +178,5 @@ func (p *produceRequest) collectDeferred() {
 // settle records the error with which a deferred write ends for its producer, or nil.
 func (c *produceConnection) settle(h *Handlers, d *diskless.Write, identity order.Batch, err error) {
 	c.order.settle(identity, err)
-	h.Diskless.Settle(c.uploads.session, d)
+	h.Diskless.Settle(c.uploads, d)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
 )
 
 // ErrUnsupported indicates that the receiver is Apache Kafka, or a node of Moldau that does not serve the call.
@@ -60,7 +61,8 @@ func ResultOf[Args, Result any](m Method[Args, Result], resp kmsg.Response) (res
 }
 
 func newRequest(name string, args any) kmsg.Request {
-	carrier := definitionOf(name).Carrier
+	d := definitionOf(name)
+	carrier := d.Carrier
 	req := carrier.API.Request()
 	req.SetVersion(carrier.Version)
 	switch req := req.(type) {
@@ -71,13 +73,7 @@ func newRequest(name string, args any) kmsg.Request {
 			req.EndpointType = kafka.EndpointController
 		}
 	}
-	if carrier.IsShared {
-		args = struct {
-			Method string `json:"method"`
-			Args   any    `json:"args"`
-		}{name, args}
-	}
-	tagsOf(req).Set(carrier.Tag, encode(args))
+	tagsOf(req).Set(carrier.Tag, d.wrap(encode(args)))
 	return req
 }
 
@@ -89,7 +85,7 @@ func decodeResult(name string, resp kmsg.Response, result any) error {
 	if err := errorOf(resp); err != nil {
 		return err
 	}
-	payload, found := field(tagsOf(resp), d.Carrier.Tag)
+	payload, found := extension.Field(tagsOf(resp), d.Carrier.Tag)
 	if len(payload) > d.MaxResponse {
 		return kafka.Errorf(kerr.MessageTooLarge, "The result of %s has %d bytes, but the limit is %d.",
 			name, len(payload), d.MaxResponse)

@@ -2,8 +2,9 @@
 //
 // A call travels in a tagged field of an ordinary Kafka request, and its result in the same field of the response. That
 // API and tag are the call's carrier. The receiver runs the call instead of the request. Apache Kafka skips the field
-// and responds without it, which the caller sees as ErrUnsupported. A tagged field that only adds information to an
-// ordinary request is not a call.
+// and responds without it, which the caller sees as ErrUnsupported. A tagged field that adds to an ordinary request
+// is not a call, and the handler of that request authorizes it. Most such fields ask for information. One starts a
+// scrub, and one asks for a login token.
 //
 // Table lists every call with its carrier, its permission and its size limits. A client uses Call, and a server uses
 // Dispatch. To add a call:
@@ -16,8 +17,10 @@
 package rpc
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -32,10 +35,27 @@ type Method[Args, Result any] struct {
 // request or the response. The arguments of a call on a shared carrier cannot be Raw.
 type Raw []byte
 
-// envelope is the content of a shared carrier's tagged field in a request.
-type envelope struct {
-	Method string          `json:"method"`
-	Args   json.RawMessage `json:"args"`
+// On a shared carrier, the tagged field of a request is exactly {"method":"NAME","args":ARGUMENTS}. The server compares
+// these bytes instead of parsing them, so that a call costs nothing before it is authorized.
+const namePrefix, argsPrefix, argsSuffix = `{"method":"`, `","args":`, "}"
+
+// wrap returns the content of a request's tagged field for encoded arguments.
+func (d *Definition) wrap(args []byte) []byte {
+	if !d.Carrier.IsShared {
+		return args
+	}
+	return slices.Concat([]byte(namePrefix+d.Name+argsPrefix), args, []byte(argsSuffix))
+}
+
+// unwrap is the inverse of wrap. It returns false if the field holds another call, or is malformed.
+func (d *Definition) unwrap(payload []byte) (args []byte, ok bool) {
+	if !d.Carrier.IsShared {
+		return payload, true
+	}
+	if args, ok = bytes.CutPrefix(payload, []byte(namePrefix+d.Name+argsPrefix)); !ok {
+		return nil, false
+	}
+	return bytes.CutSuffix(args, []byte(argsSuffix))
 }
 
 func definitionOf(name string) *Definition {
@@ -86,15 +106,4 @@ func tagsOf(message any) *kmsg.Tags {
 		return &m.UnknownTags
 	}
 	return nil
-}
-
-// field returns the content of a tagged field, and reports whether the field is present.
-func field(tags *kmsg.Tags, tag uint32) (payload []byte, found bool) {
-	tags.Each(func(key uint32, value []byte) {
-		if key == tag {
-			payload = value
-			found = true
-		}
-	})
-	return payload, found
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -124,6 +125,38 @@ func TestDispatchChecksPermissionAndSizeBeforeItDecodes(t *testing.T) {
 		_, err := Call(t.Context(), server(test.caller, handlers...), Method[any, any]{test.method}, test.args)
 		if !errors.Is(err, test.want) {
 			t.Errorf("%s: got %v, want %v", name, err, test.want)
+		}
+	}
+}
+
+func TestHostileFieldIsNeitherParsedNorRunAsAnOrdinaryRequest(t *testing.T) {
+	handlers := []Handler{Handle(Method[[]string, []string]{"status"}, echo)}
+	for name, test := range map[string]struct {
+		payload string
+		want    error
+	}{
+		"not JSON":  {"status", nil},
+		"truncated": {`{"method":"status","args":[]`, nil},
+		"long name": {`{"method":"` + strings.Repeat("\xff", 1<<20) + `"}`, nil},
+		"two calls": {`{"method":"status","args":[],"method":"traffic"}`, kerr.InvalidRequest},
+		"repeated arguments": {
+			`{"method":"status"` + strings.Repeat(`,"args":[]`, small) + "}", kerr.ClusterAuthorizationFailed,
+		},
+	} {
+		req := kmsg.NewPtrDescribeClusterRequest()
+		req.UnknownTags.Set(toBroker.Tag, []byte(test.payload))
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		resp, err := Dispatch(t.Context(), handlers, grants{describe}, req)
+		runtime.ReadMemStats(&after)
+		if allocated := after.TotalAlloc - before.TotalAlloc; allocated > small {
+			t.Errorf("%s: allocated %d bytes", name, allocated)
+		}
+		if !errors.Is(err, test.want) {
+			t.Errorf("%s: got %v, want %v", name, err, test.want)
+		}
+		if isEmpty := resp != nil && tagsOf(resp).Len() == 0; err == nil && !isEmpty {
+			t.Errorf("%s: got %+v, want an empty response", name, resp)
 		}
 	}
 }

@@ -2,7 +2,6 @@ package rpc
 
 import (
 	"context"
-	"encoding/json"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -10,9 +9,9 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 )
 
-// maxUnprivilegedArgs is the size in bytes above which only brokers and administrators may send the arguments of a
-// call. Decoding them takes many times their size in memory.
-const maxUnprivilegedArgs = 64 << 10
+// maxUnprivilegedSize is the size in bytes above which only brokers and administrators may send a call. Decoding its
+// arguments takes many times their size in memory.
+const maxUnprivilegedSize = 64 << 10
 
 // Caller represents the sender of a request on the server. Dispatch passes it on to the handler.
 type Caller interface {
@@ -43,8 +42,7 @@ func Handle[C Caller, Args, Result any](
 // Dispatch runs the call in req with one of the handlers, and returns the response. It returns nil and no error if req
 // is an ordinary request. The steps are:
 //
-//  1. Find the handler. On a shared carrier, this reads the name of the call, but leaves the arguments encoded. A field
-//     that is too large for every call of that carrier is refused unread. An unknown name gets an empty response.
+//  1. Find the handler, without decoding or copying the tagged field. If there is none, return an empty response.
 //  2. Check the permission in Table, and return the error of the Caller if it is missing.
 //  3. Check the size in Table, and return MESSAGE_TOO_LARGE if it is exceeded.
 //  4. Decode the arguments, and return INVALID_REQUEST if they are malformed.
@@ -54,24 +52,16 @@ func Dispatch(ctx context.Context, handlers []Handler, caller Caller, req kmsg.R
 	if carrier == nil {
 		return nil, nil
 	}
-	call, isCall, err := open(carrier, payload)
-	if !isCall {
-		return nil, err
-	}
 	resp := req.ResponseKind()
 	for _, h := range handlers {
-		d := h.definition
-		isOtherMethod := carrier.IsShared && d.Name != call.Method
-		if d.Carrier != carrier || isOtherMethod {
+		args, ok := h.definition.unwrap(payload)
+		if !ok || h.definition.Carrier != carrier {
 			continue
 		}
-		if err := authorize(d, caller, len(call.Args)); err != nil {
+		if err := admit(h.definition, caller, len(payload)); err != nil {
 			return nil, err
 		}
-		if len(payload) > d.MaxRequest {
-			return nil, tooLargeError(len(payload), d.MaxRequest)
-		}
-		result, err := h.run(ctx, caller, call.Args)
+		result, err := h.run(ctx, caller, args)
 		if err != nil {
 			return nil, err
 		}
@@ -101,41 +91,22 @@ func findCarrier(handlers []Handler, req kmsg.Request) (carrier *Carrier, payloa
 	return carrier, payload
 }
 
-// open splits the content of a carrier's tagged field into the name, which only a shared carrier has, and the encoded
-// arguments. It returns false if the field is malformed, and also an error if the field is too large to be read.
-func open(carrier *Carrier, payload []byte) (call envelope, ok bool, err error) {
-	if !carrier.IsShared {
-		return envelope{Args: payload}, true, nil
-	}
-	limit := 0
-	for i := range Table {
-		if d := &Table[i]; d.Carrier == carrier {
-			limit = max(limit, d.MaxRequest)
-		}
-	}
-	if len(payload) > limit {
-		return call, false, tooLargeError(len(payload), limit)
-	}
-	ok = json.Unmarshal(payload, &call) == nil
-	return call, ok, nil
-}
-
-func authorize(d *Definition, caller Caller, argsSize int) error {
+// admit checks the permission for a call, and the size of its tagged field in bytes.
+func admit(d *Definition, caller Caller, size int) error {
 	if d.Scope == Cluster && d.Permission != d.Carrier.APIPermission {
 		if err := caller.AuthorizeOnCluster(d.Permission); err != nil {
 			return err
 		}
 	}
+	if size > d.MaxRequest {
+		return kafka.Errorf(kerr.MessageTooLarge, "The call has %d bytes, but the limit is %d.", size, d.MaxRequest)
+	}
 	isPrivileged := d.Permission == clusterAction || d.Permission == alter
 	hasProvedPrivilege := isPrivileged && d.Scope == Cluster
-	if argsSize > maxUnprivilegedArgs && !hasProvedPrivilege {
+	if size > maxUnprivilegedSize && !hasProvedPrivilege {
 		return caller.AuthorizeOnCluster(alter)
 	}
 	return nil
-}
-
-func tooLargeError(size, limit int) error {
-	return kafka.Errorf(kerr.MessageTooLarge, "The call has %d bytes, but the limit is %d.", size, limit)
 }
 
 // ArgsOf returns the arguments in req, and reports whether req is a well-formed call of m within its size limit. It
@@ -150,7 +121,6 @@ func decodeArgs(d *Definition, req kmsg.Request, args any) bool {
 	if carrier == nil || len(payload) > d.MaxRequest {
 		return false
 	}
-	call, isCall, _ := open(carrier, payload)
-	isOtherMethod := carrier.IsShared && d.Name != call.Method
-	return isCall && !isOtherMethod && decode(call.Args, args) == nil
+	encoded, ok := d.unwrap(payload)
+	return ok && decode(encoded, args) == nil
 }

@@ -42,8 +42,8 @@ type Carrier struct {
 	// Version is the highest version of the API in which a node sends the call.
 	Version int16
 	Tag     uint32
-	// IsShared is true if the field can hold different calls. It then holds {"method": name, "args": arguments}.
-	// Otherwise it holds only the arguments.
+	// IsShared is true if the field can hold different calls. It then holds the name and the arguments. Otherwise
+	// it holds only the arguments.
 	IsShared bool
 	// OnControllerListener is true if only the listeners of controllers accept the call.
 	OnControllerListener bool

@@ -11,9 +11,13 @@
 //
 // The brokers do not report at the same instant, so replication could carry a reference from a broker that reports
 // later to one that has reported already. Both reports then miss the reference only if the sender drops it before its
-// own report. The sender does so only if the tier has the records, if they have been deleted, or if it has lost its
-// replica. A round does not count if a replica has moved. The repetition covers a lost disk, and a replica that has
-// moved away and back within one round. It also lets reads in progress finish.
+// own report. A broker drops a reference in three cases:
+//
+//   - Its records have been copied to a remote segment, or have been deleted. No replica needs the object any longer.
+//   - The replica has moved to another broker. The round then does not count.
+//   - The broker has lost its disk, or the replica has moved away and back within one round. Step 3 covers this case.
+//
+// Step 3 also lets reads in progress finish.
 //
 // An unused object stays unused, unless a partition that has lost all its replicas recovers its references from the
 // journal. Round.Keep keeps the object until then. It is therefore safe if two brokers run a Collector, or if one of
