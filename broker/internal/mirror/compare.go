@@ -42,6 +42,8 @@ type probe struct {
 	// content is the result of comparing the batches before common.
 	content content
 	aborted []mirrortag.Transaction
+	// mayLackAborts is true if the source may have aborted a locally committed transaction that is not in aborted.
+	mayLackAborts bool
 	// undecided, revived and lacksStart are as in mirrortag.PartitionDifference.
 	undecided, revived kafka.Offset
 	lacksStart         bool
@@ -276,7 +278,7 @@ func (l leader) compareBatches(ctx context.Context, probes []*probe) {
 		}
 	}
 	l.read(ctx, selectProbes(probes, func(p *probe) bool { return headers[p] != nil }), replica.ReadUncommitted,
-		func(p *probe) int { return headers[p].ResolvedSize() },
+		func(p *probe) (kafka.Offset, int) { return p.common - 1, headers[p].ResolvedSize() },
 		func(p *probe, got *kmsg.FetchResponseTopicPartition) {
 			p.content = compareHeaders(headers[p], got.RecordBatches, p.common-1)
 		})
@@ -351,7 +353,8 @@ func hasHoles(b record.Batch) bool { return b.Count() <= b.LastOffsetDelta() }
 // one header lists each aborted transaction that spans its offset. A larger read from Moldau's tier may omit some.
 func (l leader) findAborted(ctx context.Context, probes []*probe) {
 	for chunk := range slices.Chunk(selectProbes(probes, (*probe).isCut), probesPerFetch) {
-		l.read(ctx, chunk, replica.ReadCommitted, func(*probe) int { return record.HeaderSize },
+		l.read(ctx, chunk, replica.ReadCommitted,
+			func(p *probe) (kafka.Offset, int) { return p.common - p.undecided - 1, record.HeaderSize },
 			func(p *probe, got *kmsg.FetchResponseTopicPartition) {
 				for _, t := range got.AbortedTransactions {
 					if t.FirstOffset < int64(p.common) {
@@ -361,23 +364,73 @@ func (l leader) findAborted(ctx context.Context, probes []*probe) {
 					}
 				}
 			})
+		l.verifyAborted(ctx, chunk)
 	}
 }
 
+// verifyAborted sets mayLackAborts unless the logs prove that it is false. Compaction makes the source forget an
+// aborted transaction, and the settings do not show whether the source was compacted in the past.
+//
+// A failover aborts all open transactions, and writes their markers before any other batch of its leader epoch. If the
+// local log has failed over at common, it has therefore committed no transaction that spans common. If the source has,
+// verifyAborted reads its markers one by one. None may be missing, and aborted must list them all.
+func (l leader) verifyAborted(ctx context.Context, probes []*probe) {
+	next := map[*probe]kafka.Offset{}
+	for _, p := range probes {
+		if epoch, _ := p.log.EpochForOffset(p.common); !p.beginsFailover(epoch) {
+			next[p] = p.common
+		}
+	}
+	isOpen := func(p *probe) bool {
+		offset, ok := next[p]
+		return ok && offset < p.sourceEnd
+	}
+	for open := selectProbes(probes, isOpen); len(open) > 0; open = selectProbes(open, isOpen) {
+		l.read(ctx, open, replica.ReadUncommitted,
+			func(p *probe) (kafka.Offset, int) { return next[p], record.HeaderSize },
+			func(p *probe, got *kmsg.FetchResponseTopicPartition) {
+				header := record.Batch(got.RecordBatches)
+				p.mayLackAborts = !p.isAccountedFor(header, next[p])
+				next[p]++
+				if p.mayLackAborts || !header.IsControl() {
+					delete(next, p)
+				}
+			})
+	}
+}
+
+// beginsFailover reports whether a batch at common with the given leader epoch was written after a failover or a
+// restore at that offset.
+func (p *probe) beginsFailover(epoch kafka.LeaderEpoch) bool {
+	before, ok := p.log.EpochForOffset(p.common - 1)
+	return ok && epoch-before >= kafka.RestoreEpochGap/2
+}
+
+// isAccountedFor reports whether the source's batch for an offset is one that verifyAborted expects.
+func (p *probe) isAccountedFor(header record.Batch, offset kafka.Offset) bool {
+	if header.BaseOffset() != offset || header.Count() == 0 || !p.beginsFailover(header.LeaderEpoch()) {
+		return false
+	}
+	return !header.IsControl() || p.isAbortedInSource(int64(header.ProducerID()))
+}
+
+func (p *probe) isAbortedInSource(producerID int64) bool {
+	return slices.ContainsFunc(p.aborted, func(t mirrortag.Transaction) bool { return t.ProducerID == producerID })
+}
+
 // checkLocalTransactions looks at the local transactions that span common, and that findAborted has not listed. It sets
-// revived for the aborted ones. It raises undecided for the others if compaction may have removed the source's abort.
+// revived for the aborted ones. It raises undecided for the others if the source may have forgotten their aborts.
 func (p *probe) checkLocalTransactions(ctx context.Context) error {
 	data, err := awaitLocal(ctx, p.replica, p.common-1, record.HeaderSize)
 	if err != nil {
 		return fmt.Errorf("cannot read the local offset %d: %w", p.common-1, err)
 	}
 	for _, local := range data.AbortedTransactions {
-		isSame := func(t mirrortag.Transaction) bool { return t.ProducerID == local.ProducerID }
-		if !slices.ContainsFunc(p.aborted, isSame) {
+		if !p.isAbortedInSource(local.ProducerID) {
 			p.revived = max(p.revived, p.common-max(kafka.Offset(local.FirstOffset), p.start))
 		}
 	}
-	if !p.retention.compacts && !p.log.Config().Cleanup.Compact {
+	if !p.mayLackAborts {
 		return nil
 	}
 	stable, err := p.log.StableOffsetAt(p.common)
@@ -385,22 +438,24 @@ func (p *probe) checkLocalTransactions(ctx context.Context) error {
 	return err
 }
 
-// read fetches the offset before common from each partition, and calls visit if it gets at least a batch header. The
-// other probes fail. A source may leave out the records of all partitions but one, or may first have to read them from
-// its object store. read therefore repeats the request while it makes progress, and until storeTimeout.
+// read fetches each partition with the offset and the size in bytes that span returns, and calls visit if it gets at
+// least a batch header. The other probes fail. A source may leave out the records of all partitions but one, or may
+// first have to read them from its object store. read therefore repeats the request while it makes progress, and until
+// storeTimeout.
 //
-// If a committed read finds the source's last stable offset below common, read sets undecided and fetches the offset
-// before that one instead, unless a log lacks it.
+// If a committed read finds the source's last stable offset below common, read sets undecided. It then calls span
+// again, unless a log lacks the offset before the last stable one.
 func (l leader) read(
 	ctx context.Context, probes []*probe, isolation replica.Isolation,
-	sizeOf func(*probe) int, visit func(*probe, *kmsg.FetchResponseTopicPartition),
+	span func(*probe) (kafka.Offset, int), visit func(*probe, *kmsg.FetchResponseTopicPartition),
 ) {
 	reasons, deadline := map[*probe]error{}, time.Now().Add(l.storeTimeout)
 	for attempt := 0; len(probes) > 0; {
 		req, index := newFetch(maxProbeBytes), fetchIndex[*probe]{}
 		req.IsolationLevel = int8(isolation)
 		for _, p := range probes {
-			addToFetch(req, p.tp, p.route, p.common-p.undecided-1, sizeOf(p))
+			offset, size := span(p)
+			addToFetch(req, p.tp, p.route, offset, size)
 			index.put(p.tp, p.route, p)
 		}
 		if resp, _ := l.ask(ctx, req, probes); resp != nil {
@@ -417,7 +472,8 @@ func (l leader) read(
 						reasons[p] = errOpenInSource(got.LastStableOffset)
 					}
 				default:
-					reasons[p] = fmt.Errorf("the source returns no records at offset %d", p.common-p.undecided-1)
+					offset, _ := span(p)
+					reasons[p] = fmt.Errorf("the source returns no records at offset %d", offset)
 				}
 			})
 		}

@@ -12,6 +12,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
@@ -121,6 +122,37 @@ func TestTransactionsCanSpanOnlyACutBetweenSharedAndOwnRecords(t *testing.T) {
 	} {
 		if p := &test.probe; p.overlaps() != test.overlaps || p.isCut() != test.isCut {
 			t.Errorf("%s: overlaps is %t, and isCut is %t", name, p.overlaps(), p.isCut())
+		}
+	}
+}
+
+func TestOnlyTheListedMarkersOfAFailoverProveThatNoAbortIsForgotten(t *testing.T) {
+	const failover = 3 + kafka.RestoreEpochGap
+	p := newProbe(newTask(t, nil, 2, 3, 4).replica, route{}, 3)
+	p.common = 2
+	p.aborted = []mirrortag.Transaction{{ProducerID: 7}}
+	marker := func(offset kafka.Offset, producer kafka.ProducerID) record.Batch {
+		b := record.NewEndTxnBatch(record.EndTxnMarker{}, 0, producer, 0)
+		b.SetBaseOffset(offset)
+		b.SetLeaderEpoch(failover)
+		return b
+	}
+	emptied := batchAt(2, failover, "x")
+	clear(emptied[record.HeaderSize-4:]) // The header ends with the number of records.
+	for name, test := range map[string]struct {
+		header record.Batch
+		want   bool
+	}{
+		"listed marker":           {marker(2, 7), true},
+		"marker without an entry": {marker(2, 8), false},
+		"marker after a hole":     {marker(3, 7), false},
+		"records":                 {batchAt(2, failover, "x"), true},
+		"records after a hole":    {batchAt(3, failover, "x"), false},
+		"empty batch":             {emptied, false},
+		"ordinary election":       {batchAt(2, 5, "x"), false},
+	} {
+		if got := p.isAccountedFor(test.header[:record.HeaderSize], 2); got != test.want {
+			t.Errorf("%s: got %t", name, got)
 		}
 	}
 }

@@ -794,21 +794,30 @@ func commitAfterFailover(old, active *site) {
 
 func TestFailbackSavesACommitWhoseAbortTheSourceHasCompacted(t *testing.T) {
 	t.Parallel()
-	old := startSite(t, 1)
-	active := startSite(t, 1, "log.cleaner.backoff.ms=10", "producer.id.expiration.ms=1",
-		"producer.id.expiration.check.interval.ms=10")
-	old.CreateTopic("a", 1, append(slices.Clone(compacted), "delete.retention.ms=60000")...)
-	commitAfterFailover(old, active)
-	active.set("delete.retention.ms", "1")
-	must.Eventually(t, "the marker is removed", func() bool {
-		active.put("other", "y")
-		reader := active.Client(kgo.KeepControlRecords(), kgo.ConsumePartitions(
-			map[string]map[int32]kgo.Offset{"a": {0: kgo.NewOffset().At(1)}}))
-		defer reader.Close()
-		records := reader.PollRecords(t.Context(), 1).Records()
-		return len(records) > 0 && records[0].Offset > 2
-	})
-	old.follow(active, "unverified late")
+	// The policy applies before the failover and at the failback. In between, the new source is compacted.
+	for _, policy := range []string{"compact", "delete"} {
+		t.Run(policy, func(t *testing.T) {
+			t.Parallel()
+			old := startSite(t, 1)
+			active := startSite(t, 1, "log.cleaner.backoff.ms=10", "producer.id.expiration.ms=1",
+				"producer.id.expiration.check.interval.ms=10")
+			old.CreateTopic("a", 1, append(slices.Clone(compacted), "delete.retention.ms=60000")...)
+			old.set("cleanup.policy", policy)
+			commitAfterFailover(old, active)
+			active.set("cleanup.policy", "compact")
+			active.set("delete.retention.ms", "1")
+			must.Eventually(t, "the marker is removed", func() bool {
+				active.put("other", "y")
+				reader := active.Client(kgo.KeepControlRecords(), kgo.ConsumePartitions(
+					map[string]map[int32]kgo.Offset{"a": {0: kgo.NewOffset().At(1)}}))
+				defer reader.Close()
+				records := reader.PollRecords(t.Context(), 1).Records()
+				return len(records) > 0 && records[0].Offset > 2
+			})
+			active.set("cleanup.policy", policy)
+			old.follow(active, "unverified late")
+		})
+	}
 }
 
 func TestGroupReadsATransactionThatAnUndoneFailoverHadAborted(t *testing.T) {
