@@ -3,6 +3,7 @@ package txnstate
 import (
 	"bytes"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -142,4 +143,20 @@ func FuzzDecode(f *testing.F) {
 			t.Errorf("round trip of %s returned %s, %v", show(r), show(again), err)
 		}
 	})
+}
+
+func TestDecodeRejectsUnknownTypesVersionsAndStates(t *testing.T) {
+	if _, err := (Codec{}).Decode([]byte{0, 1}, nil); !errors.Is(err, coordinator.ErrUnknownRecord) {
+		t.Errorf("a key of type 1: %v", err)
+	}
+	for _, r := range []Record{
+		{Transaction: &Transaction{}, ValueVersion: -1},
+		{Transaction: &Transaction{}, ValueVersion: 2},
+		{Transaction: &Transaction{State: Empty - 1}},
+		{Transaction: &Transaction{State: CompleteAbort + 1}},
+	} {
+		if _, err := (Codec{}).Decode(Codec{}.Encode(r)); err == nil {
+			t.Errorf("version %d with state %d is accepted", r.ValueVersion, r.State)
+		}
+	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
@@ -208,4 +209,46 @@ func show(r Record) string {
 		s += ", in format 0"
 	}
 	return s
+}
+
+func TestRetryKeepsTheLastEpoch(t *testing.T) {
+	for _, state := range []kmsg.TransactionState{Empty, CompleteCommit} {
+		f := newFixture(2)
+		last := Producer{ID: 1, Epoch: lastEpoch}
+		f.shard.transactions[testID] = &Transaction{
+			Producer: last, State: state, Version: V2, NextID: kafka.NoProducerID, NextEpoch: kafka.NoProducerEpoch,
+			previousEpoch: lastEpoch - 1,
+		}
+		retry := Request{TransactionalID: testID, Producer: Producer{ID: 1, Epoch: lastEpoch - 1}, Version: V2}
+		d := f.shard.InitProducerID(f.now, retry, 1)
+		if state == CompleteCommit {
+			d = f.shard.EndTxn(f.now, retry, Commit)
+		}
+		if d.Err != nil || d.Producer != last {
+			t.Errorf("%v: got %v, %v", state, d.Producer, d.Err)
+		}
+	}
+}
+
+func TestTimersActOnlyWhenTheirTimeHasCome(t *testing.T) {
+	f := newFixture(2)
+	transactionKey := coordinator.TimerKey{ID: testID, Kind: transactionTimer}
+	expirationKey := coordinator.TimerKey{Kind: expirationTimer}
+	for _, c := range []struct {
+		state kmsg.TransactionState
+		key   coordinator.TimerKey
+		after time.Duration
+		acts  bool
+	}{
+		{Ongoing, transactionKey, -time.Millisecond, true},
+		{Ongoing, transactionKey, 0, false},
+		{Ongoing, transactionKey, time.Second, true},
+		{Empty, expirationKey, f.shard.opts.IDExpiration - time.Millisecond, false},
+		{Empty, expirationKey, f.shard.opts.IDExpiration, true},
+	} {
+		f.shard.transactions[testID] = &Transaction{State: c.state, TimeoutMs: 1000, NextEpoch: kafka.NoProducerEpoch}
+		if r := f.shard.Expire(f.now.Add(c.after), c.key); (len(r.Records) > 0) != c.acts {
+			t.Errorf("%+v: got %d records", c, len(r.Records))
+		}
+	}
 }
