@@ -319,3 +319,187 @@ func TestNewPartitionIsInNoLeaderEpoch(t *testing.T) {
 		t.Errorf("a partition without metadata has leader %d in epoch %d", r.Leader, r.LeaderEpoch)
 	}
 }
+
+func TestFollowerPositionsLastUntilTheLeaderEpochEnds(t *testing.T) {
+	r := threeReplicas(1, 2, 3)
+	p := newLeader(t, r, 100)
+	fetch(p, 2, 70, 100, start)
+	fetch(p, 3, 90, 100, start)
+	r.PartitionEpoch++
+	r.Replicas = []kafka.NodeID{1, 2, 3, 4}
+	r.ISR = []kafka.NodeID{1, 3}
+	p.Update(r, 100, start)
+	if hw, ok := p.HighWatermark(100, limits, start); !ok || hw != 90 {
+		t.Fatalf("high watermark %d %v, want 90", hw, ok)
+	}
+	if err := p.CheckFollower(4, r.LeaderEpoch); err != nil {
+		t.Fatalf("the new replica is not a follower: %v", err)
+	}
+	change := p.ProposeShrink(100, limits, start.Add(time.Hour))
+	p.Update(r, 100, start)
+	if change == nil || p.Pending() != change || p.ProposeShrink(100, limits, start.Add(time.Hour)) != nil {
+		t.Fatal("repeated metadata or a second proposal has replaced the pending change")
+	}
+	p.CompleteISRChange(change, change.ISR, &r.PartitionEpoch)
+	if !p.InISR(3) {
+		t.Fatal("a response without a new partition epoch has changed the ISR")
+	}
+	r.PartitionEpoch++
+	r.ISR = []kafka.NodeID{1, 2, 3}
+	p.Update(r, 100, start)
+	if hw, ok := p.HighWatermark(100, limits, start); !ok || hw != 70 {
+		t.Fatalf("high watermark %d %v, want 70", hw, ok)
+	}
+	r.LeaderEpoch++
+	p.Update(r, 100, start)
+	if hw, ok := p.HighWatermark(100, limits, start); ok {
+		t.Fatalf("the high watermark advanced to %d with the positions of the previous epoch", hw)
+	}
+}
+
+func TestFollowerAtTheLogEndIsCaughtUpAsOfItsFetch(t *testing.T) {
+	p := newLeader(t, threeReplicas(1, 2), 100)
+	now := start.Add(time.Hour)
+	fetch(p, 2, 100, 100, now)
+	if c := p.ProposeShrink(110, limits, now.Add(limits.ReplicaLagTimeMax)); c != nil {
+		t.Fatalf("%+v", c)
+	}
+}
+
+func TestProposedMemberCountsLikeAnInSyncOne(t *testing.T) {
+	p := newLeader(t, threeReplicas(1), 100)
+	fetch(p, 2, 100, 100, start)
+	if p.WaitsFor(2, start) || p.WaitsFor(9, start) || !p.AwaitsFetchFrom(2) || p.AwaitsFetchFrom(1) {
+		t.Error("a follower outside the ISR is treated as a member")
+	}
+	if err := p.CheckEnoughReplicasAfterAppend(2); !errors.Is(err, kerr.NotEnoughReplicasAfterAppend) {
+		t.Errorf("with one in-sync replica: %v", err)
+	}
+	if p.ProposeExpand(2, 100, limits) == nil {
+		t.Fatal("a follower at the start of the epoch does not join")
+	}
+	if !p.WaitsFor(2, start) || p.AwaitsFetchFrom(2) || p.CheckEnoughReplicasAfterAppend(2) != nil {
+		t.Error("the proposed member does not count")
+	}
+}
+
+func TestSpareReplicaDoesNotRaiseTheMinimumISR(t *testing.T) {
+	r := threeReplicas(1, 2)
+	r.Spare = 1
+	if err := newLeader(t, r, 0).CheckEnoughReplicas(3); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestHighWatermarkWaitsBrieflyForAFollowerThatCanJoin(t *testing.T) {
+	for _, c := range []struct {
+		name                    string
+		id                      kafka.NodeID
+		offsets                 []kafka.Offset // The log ends at 10 at the first fetch, and grows by 10 after each.
+		roundTrip, want         time.Duration
+		isIneligible, isPending bool
+	}{
+		{name: "one fetch behind", id: 3, offsets: []kafka.Offset{0, 10, 20}, roundTrip: 7, want: 14 + joinSlack},
+		{name: "instant", id: 3, offsets: []kafka.Offset{0, 10, 20}, want: joinSlack},
+		{name: "slow", id: 3, offsets: []kafka.Offset{0, 10, 20}, roundTrip: time.Minute, want: 15 * time.Second},
+		{name: "one round trip", id: 3, offsets: []kafka.Offset{0, 10}},
+		{name: "behind before", id: 3, offsets: []kafka.Offset{0, 9, 20}},
+		{name: "behind now", id: 3, offsets: []kafka.Offset{0, 10, 19}},
+		{name: "ineligible", id: 3, offsets: []kafka.Offset{0, 10, 20}, isIneligible: true},
+		{name: "pending change", id: 3, offsets: []kafka.Offset{0, 10, 20}, isPending: true},
+		{name: "in sync", id: 2, offsets: []kafka.Offset{0, 10, 20}},
+		{name: "no replica", id: 9},
+	} {
+		p := newLeader(t, threeReplicas(1, 2), 0)
+		now := start
+		for i, offset := range c.offsets {
+			now = now.Add(c.roundTrip)
+			fetch(p, c.id, offset, kafka.Offset(10*i+10), now)
+		}
+		l := limits
+		l.Eligible = func(kafka.NodeID, kafka.BrokerEpoch) bool { return !c.isIneligible }
+		if c.isPending {
+			p.ProposeShrink(30, l, now.Add(time.Hour))
+		}
+		if got := p.BeginJoin(c.id, l, now); got != c.want {
+			t.Errorf("%s: the wait is %v, want %v", c.name, got, c.want)
+		}
+		if p.WaitsFor(3, now) != (c.want > 0) || p.WaitsFor(3, now.Add(c.want)) {
+			t.Errorf("%s: the high watermark does not wait for %v", c.name, c.want)
+		}
+	}
+}
+
+func TestLeaderIsSettledIfItsISRHasAllRecords(t *testing.T) {
+	r := threeReplicas(1, 2)
+	p := newLeader(t, r, 100)
+	fetch(p, 2, 100, 100, start)
+	if !p.IsSettled(100) || p.IsSettled(101) {
+		t.Error("IsSettled does not follow the in-sync follower")
+	}
+	fetch(p, 3, 100, 100, start)
+	if p.ProposeExpand(3, 100, limits) == nil || p.IsSettled(100) {
+		t.Error("the leader is settled during a change")
+	}
+	r.PartitionEpoch++
+	r.Recovering = true
+	p.Update(r, 100, start)
+	if p.IsSettled(100) {
+		t.Error("a recovering leader is settled")
+	}
+	if p.IsSoleLeader() || p.Follows(r.LeaderEpoch) {
+		t.Error("the leader of three replicas is alone, or follows")
+	}
+	r.Leader = 2
+	r.LeaderEpoch++
+	p.Update(r, 100, start)
+	if !p.IsSettled(101) || !p.Follows(r.LeaderEpoch) || p.Follows(r.LeaderEpoch-1) {
+		t.Error("the replica is not a settled follower of exactly the new epoch")
+	}
+}
+
+func TestReadReplicaIsNearInSyncAndHasTheOffset(t *testing.T) {
+	r := threeReplicas(1, 2, 3, 4, 5)
+	r.Replicas = []kafka.NodeID{1, 2, 3, 4, 5, 6}
+	p := newLeader(t, r, 100)
+	for id, log := range map[kafka.NodeID][2]kafka.Offset{
+		2: {10, 50}, 3: {20, 60}, 4: {15, 55}, 5: {0, 100}, 6: {0, 100},
+	} {
+		p.RecordFollowerFetch(Fetch{Replica: id, LeaderEpoch: 5, LogStartOffset: log[0], Offset: log[1]}, 100, start)
+	}
+	isNear := func(id kafka.NodeID) bool { return id != 5 }
+	for offset, want := range map[kafka.Offset]kafka.NodeID{9: 0, 10: 2, 15: 4, 20: 3, 60: 3, 61: 0} {
+		if got, ok := p.ReadReplica(offset, isNear); got != want || ok != (want != 0) {
+			t.Errorf("offset %d: got %d %v, want %d", offset, got, ok, want)
+		}
+	}
+}
+
+func TestOnlyARecoveringLeaderIsHeldAndOnlyForOneEpoch(t *testing.T) {
+	r := threeReplicas(1)
+	p := newLeader(t, r, 100)
+	check := func(step string, isHeld bool, epochStart kafka.Offset) {
+		t.Helper()
+		if p.IsHeld() != isHeld || (p.CheckLeader() != nil) != isHeld || p.EpochStart() != epochStart {
+			t.Fatalf("%s: held %v from offset %d: %v", step, p.IsHeld(), p.EpochStart(), p.CheckLeader())
+		}
+	}
+	p.Hold()
+	p.Release(r.LeaderEpoch, 110)
+	check("without recovery", false, 100)
+	r.Recovering = true
+	r.PartitionEpoch++
+	p.Update(r, 100, start)
+	check("before Hold", false, 100)
+	p.Hold()
+	r.PartitionEpoch++
+	p.Update(r, 100, start)
+	p.Release(r.LeaderEpoch-1, 110)
+	check("in the same epoch", true, 100)
+	p.Release(r.LeaderEpoch, 120)
+	check("after Release", false, 120)
+	p.Hold()
+	r.LeaderEpoch++
+	p.Update(r, 130, start)
+	check("in the next epoch", false, 130)
+}
