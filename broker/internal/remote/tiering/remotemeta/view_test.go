@@ -120,3 +120,85 @@ func FuzzDecode(f *testing.F) {
 		}
 	})
 }
+
+func TestIndexKeepsSegmentsApartAndCountsChanges(t *testing.T) {
+	var index Index
+	other := Partition{Topic: "other"}
+	versions := map[uint64]bool{0: true}
+	apply := func(r Record, wantLen int) {
+		t.Helper()
+		if !index.Apply(r) || index.Len() != wantLen || versions[index.Version(r.Partition)] {
+			t.Fatalf("%+v leads to %d segments in version %d", r, index.Len(), index.Version(r.Partition))
+		}
+		versions[index.Version(r.Partition)] = true
+		if index.Apply(r) {
+			t.Fatalf("the duplicate of %+v has changed the index", r)
+		}
+	}
+	apply(Record{Partition: other, Segment: Segment{End: 1}}, 1)
+	var segments []*Segment
+	for i := range 5 {
+		s := &Segment{ID: kafka.UUID{byte(i)}, Start: kafka.Offset(i / 2), End: 9, Extra: &Extra{Custom: []byte{1}}}
+		segments = append(segments, s)
+		apply(Record{Partition: events, Segment: *s}, i+2)
+	}
+	for _, s := range segments {
+		// An update replaces the custom metadata only if it has any.
+		apply(Transition(events, &Segment{ID: s.ID, Extra: &Extra{Custom: []byte{2}}}, CopyFinished, 1, 0), 6)
+		apply(Transition(events, &Segment{ID: s.ID, State: CopyFinished}, DeleteStarted, 1, 0), 6)
+		if got := index.Find(events, s.ID); got.ID != s.ID || !slices.Equal(got.Extras().Custom, []byte{2}) {
+			t.Fatalf("got %+v, want the updated %+v", got, s)
+		}
+	}
+	apply(Transition(events, segments[2], DeleteFinished, 1, 0), 5)
+	if want := []int{0, 1, 3, 4}; !slices.EqualFunc(index.Segments(events), want, func(s *Segment, i int) bool {
+		return s.ID == segments[i].ID
+	}) {
+		t.Errorf("the segments are not %v", want)
+	}
+	if index.Version(Partition{}) != 0 || len(index.Segments(other)) != 1 {
+		t.Error("the other partitions have changed")
+	}
+}
+
+func TestDecodeChecksTheFields(t *testing.T) {
+	valid := Record{Partition: events, Segment: Segment{Start: 5, End: 6}}
+	valid.Segment.SetExtras(Extra{CleanedEnd: 1, SeedEnd: 2, LogStart: 3})
+	if got, _, err := Decode(valid.AppendTo(nil)); err != nil || !reflect.DeepEqual(got, valid) {
+		t.Errorf("got %+v, %v", got, err)
+	}
+	for name, change := range map[string]func(*Record){
+		"topic name":     func(r *Record) { r.Partition.Topic = "../x" },
+		"negative state": func(r *Record) { r.Segment.State = -1 },
+		"unknown state":  func(r *Record) { r.Segment.State = DeleteFinished + 1 },
+		"negative start": func(r *Record) { r.Segment.Start = -1 },
+		"empty range":    func(r *Record) { r.Segment.End = 5 },
+		"negative size":  func(r *Record) { r.Segment.Size = -1 },
+	} {
+		r := valid
+		change(&r)
+		if _, _, err := Decode(r.AppendTo(nil)); err == nil {
+			t.Errorf("%s: the record is accepted", name)
+		}
+	}
+}
+
+func TestPartlyReplacedSegmentServesTheRestInProportion(t *testing.T) {
+	view := NewView([]*Segment{
+		{Start: 10, End: 50, Size: 400, State: CopyFinished},
+		{Start: 20, End: 30, Size: 7, State: CopyFinished, CreatedMs: 1},
+		{Start: 35, End: 40, Size: 9, State: CopyFinished, CreatedMs: -1},
+		{Start: 45, End: 60, Size: 5, State: CopyFinished, CreatedMs: -1},
+		{Start: 48, End: 70, Size: 22, State: CopyFinished, CreatedMs: 1},
+	}, []leaderepoch.Entry{{StartOffset: 25}})
+	var sizes []int64
+	for _, p := range view.Pieces {
+		sizes = append(sizes, p.Bytes())
+	}
+	if !slices.Equal(sizes, []int64{100, 7, 180, 22}) {
+		t.Errorf("the sizes are %v", sizes)
+	}
+	if view.Between(15, 15) != nil || view.Between(70, 80) != nil {
+		t.Error("a range without records has pieces")
+	}
+}
