@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"slices"
 	"testing"
+	"time"
 
 	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
 	"moldau.dev/moldau/internal/kafka"
@@ -154,4 +155,125 @@ func FuzzDecode(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestDecodeChecksTheEntries(t *testing.T) {
+	for name, test := range map[string]struct {
+		change  func(*Entry)
+		isValid bool
+	}{
+		"empty at offset 0": {func(e *Entry) { *e = entry("1", 0, 0) }, true},
+		"no epoch":          {func(e *Entry) { e.Epochs = nil }, false},
+		"negative offset":   {func(e *Entry) { e.From = -1 }, false},
+		"reversed range":    {func(e *Entry) { *e = entry("111", 2, 1) }, false},
+		"batch below range": {func(e *Entry) { e.From++ }, false},
+		"batch above range": {func(e *Entry) { e.To-- }, false},
+		"damaged batch":     {func(e *Entry) { e.Batches[len(e.Batches)-1]++ }, false},
+		"incomplete batch":  {func(e *Entry) { e.Batches = e.Batches[:len(e.Batches)-1] }, false},
+	} {
+		o := exampleObject()
+		test.change(&o.Entries[0])
+		if _, err := Decode(o.Encode()); (err == nil) != test.isValid {
+			t.Errorf("%s: got %v", name, err)
+		}
+	}
+}
+
+func summarize(entries ...Entry) *Summary {
+	var s Summary
+	for _, e := range entries {
+		s.Add(&e, func(b record.Batch) bool { return b.Location().Object.Sequence < 8 })
+	}
+	return &s
+}
+
+func TestTrimKeepsOneEpochBeforeThePoint(t *testing.T) {
+	history := entry("1234", 0, 0).Epochs
+	if got := (Base{LeaderEpoch: 3}).Trim(history); !slices.Equal(got, history[1:]) {
+		t.Errorf("got %v", got)
+	}
+}
+
+func TestHistoryThatBeginsAfterThePointDoesNotConflict(t *testing.T) {
+	base := Base{End: 2, LeaderEpoch: 3, LastEpoch: 3}
+	for _, history := range [][]leaderepoch.Entry{nil, {{Epoch: 3, StartOffset: 5}}, {{Epoch: 4, StartOffset: 5}}} {
+		if base.ConflictsWith(history) {
+			t.Errorf("%v conflicts", history)
+		}
+	}
+}
+
+func TestConflictCountsUnlessRecordsAfterThePointAreDeleted(t *testing.T) {
+	for start, want := range map[kafka.Offset]bool{2: true, 3: false} {
+		e := entry("12222", 3, 4)
+		e.LogStart = start
+		if tail := summarize(e).Tail(Base{End: 2, LeaderEpoch: 1}); tail.HasDiverged != want {
+			t.Errorf("log start offset %d: got %+v", start, tail)
+		}
+	}
+}
+
+func TestLongestHistoryOfALeaderDecides(t *testing.T) {
+	full, trimmed := entry("11122", 0, 3), entry("11122", 3, 4)
+	trimmed.Epochs = trimmed.Epochs[1:]
+	for _, s := range []*Summary{summarize(full, trimmed), summarize(trimmed, full)} {
+		if tail := s.Tail(Base{End: 2, LeaderEpoch: 1}); tail.End != 4 {
+			t.Errorf("got %+v", tail)
+		}
+	}
+}
+
+func TestSummaryGrowsOnlyWithGaps(t *testing.T) {
+	const log = "111111111111"
+	s := summarize(entry(log, 0, 0), entry(log, 1, 2), entry(log, 1, 3), entry(log, 3, 5), entry(log, 6, 11))
+	if got := s.terms[1]; !slices.Equal(got.spans, []span{{1, 5}, {6, 8}}) || len(got.lost) != 1 {
+		t.Errorf("got %+v", got)
+	}
+}
+
+func TestLostObjectOfDiscardedRecordsIsNotReported(t *testing.T) {
+	s := summarize(entry("1111111111", 0, 9), entry("111111112", 8, 8))
+	if tail := s.Tail(Base{End: 2, LeaderEpoch: 1}); tail.End != 8 || tail.LostObject != nil {
+		t.Errorf("got %+v", tail)
+	}
+}
+
+func TestTailHasOnlyTheTransactionsWithinIt(t *testing.T) {
+	for offset, want := range []bool{false, true, true, false} {
+		options := record.NewOptions(kafka.Offset(offset))
+		options.Transactional = true
+		b := record.NewBuilder(options)
+		b.Append(1, nil, nil)
+		e := entry("11111", 0, 3)
+		if offset == 3 {
+			// A former leader has written this batch, and the newest one has discarded it.
+			e.To = 4
+		}
+		e.Batches = b.Build()
+		if tail := summarize(e, entry("1112", 3, 3)).Tail(Base{End: 1, LeaderEpoch: 1}); tail.HasTransactions != want {
+			t.Errorf("a transaction at offset %d: got %+v", offset, tail)
+		}
+	}
+}
+
+func TestJournalIsCompleteIfItReachesTheNewestHighWatermark(t *testing.T) {
+	old, newest := entry("111111", 0, 5), entry("1112", 0, 3)
+	s := summarize(old, newest)
+	s.AddTime(&old, time.Unix(9, 0))
+	s.AddTime(&newest, time.Unix(7, 0))
+	s.AddTime(&newest, time.Unix(6, 0))
+	if !s.CompleteAt(2).IsZero() || s.CompleteAt(3).Unix() != 7 {
+		t.Errorf("got %v and %v", s.CompleteAt(2), s.CompleteAt(3))
+	}
+}
+
+func TestSelectReturnsNothingAtTheEndOfTheTail(t *testing.T) {
+	b := record.NewBuilder(record.NewOptions(0))
+	b.Append(1, nil, nil)
+	b.Append(1, nil, nil)
+	e := entry("111", 0, 2)
+	e.Batches = b.Build()
+	if batches, next := (&Tail{Start: 1, End: 1}).Select(&e, 1); len(batches) > 0 || next != 1 {
+		t.Errorf("got %d bytes up to offset %d", len(batches), next)
+	}
 }
