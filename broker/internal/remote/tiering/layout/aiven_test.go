@@ -238,3 +238,77 @@ func FuzzReadSegment(f *testing.F) {
 		}
 	})
 }
+
+func TestCompressedBatchesAreCompressedAgainWithoutTheHeuristic(t *testing.T) {
+	store := memstore.New()
+	log := testLog(testLogSize)
+	log[22] = 1
+	write(t, openAiven(t, store, compression), log, testIndexes)
+	if stored, _ := store.Get(aivenStem + logSuffix); len(stored) >= len(log) {
+		t.Errorf("stored %d of %d bytes", len(stored), len(log))
+	}
+}
+
+func TestEmptySegmentHasNoLastChunk(t *testing.T) {
+	store := memstore.New()
+	write(t, openAiven(t, store, encryption), nil, testIndexes)
+	if m, _ := store.Get(aivenStem + manifestSuffix); !bytes.Contains(m, []byte(`"finalTransformedChunkSize":0`)) {
+		t.Errorf("got the manifest %s", m)
+	}
+}
+
+func TestChunkThatDecompressesToTooFewBytesIsDamaged(t *testing.T) {
+	store := memstore.New()
+	l := openAiven(t, store, compression)
+	write(t, l, testLog(100), testIndexes)
+	m, _ := store.Get(aivenStem + manifestSuffix)
+	store.Put(aivenStem+manifestSuffix, bytes.Replace(m, []byte(`FileSize":100`), []byte(`FileSize":101`), 1))
+	if _, _, err := readSegment(t.Context(), l, testSegment(101)); !errors.Is(err, ErrDamaged) {
+		t.Errorf("got %v, want ErrDamaged", err)
+	}
+}
+
+func TestChunkIndexMustBePlausible(t *testing.T) {
+	fixed := func(size, stored int32) chunkIndex {
+		return chunkIndex{Type: "fixed", ChunkSize: size, Size: size, LastStoredSize: &stored}
+	}
+	unknown := fixed(10, 10)
+	unknown.Type = "other"
+	// The sizes differ so much that each of them takes four bytes.
+	widest := chunkIndex{Type: "variable", ChunkSize: 32 << 20, Size: 20 * 32 << 20}
+	widest.StoredSizes = newCompressor().EncodeAll(encodeSizes(slices.Repeat([]uint32{1, 32 << 20}, 10)), nil)
+	for name, c := range map[string]struct {
+		index   chunkIndex
+		isValid bool
+	}{
+		"largest chunk":     {fixed(maxChunkSize, 1), true},
+		"too large a chunk": {fixed(maxChunkSize+1, 1), false},
+		"empty chunk":       {fixed(10, 0), false},
+		"largest growth":    {fixed(6400, 6400+100+1024), true},
+		"too much growth":   {fixed(6400, 6400+100+1025), false},
+		"unknown type":      {unknown, false},
+		"widest sizes":      {widest, true},
+	} {
+		if _, err := c.index.parse(); (err == nil) != c.isValid {
+			t.Errorf("%s: got %v", name, err)
+		}
+	}
+}
+
+func TestMalformedChunkSizesAreRejected(t *testing.T) {
+	for text, count := range map[string]int{
+		"00000001":                                 1,
+		"00000003 00000007":                        1,
+		"00000001 000003e8 01 00000007":            1,
+		"00000002 00000007":                        2,
+		"00000002 000003e8 00000007":               2,
+		"00000002 000003e8 00 00000007":            2,
+		"00000002 000003e8 05 0000000000 00000007": 2,
+		"00000002 000003e8 02 00 00000007":         2,
+	} {
+		data := must.Get(hex.DecodeString(strings.ReplaceAll(text, " ", "")))(t)
+		if sizes, ok := decodeSizes(data, count); ok {
+			t.Errorf("%s decodes to %v", text, sizes)
+		}
+	}
+}

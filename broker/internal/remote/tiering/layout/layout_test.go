@@ -308,3 +308,50 @@ func TestKnownTxnIndexMustExist(t *testing.T) {
 		t.Errorf("got %v, want a missing object", err)
 	}
 }
+
+func TestSegmentWithoutAbortsHasNoTxnIndex(t *testing.T) {
+	store := memstore.New()
+	l := NewFiles(store)
+	indexes := testIndexes
+	indexes[TxnIndex] = nil
+	s := write(t, l, testLog(1), indexes)
+	if _, exists := store.Get(filesStem + ".txnindex"); exists {
+		t.Error("an empty transaction index was uploaded")
+	}
+	s.NoTxnIndex = true
+	checkSegment(t, l, s, testLog(1), indexes)
+	if got := store.Stats().Requests[memstore.Open]; got != len(store.Keys()) {
+		t.Errorf("%d objects were read with %d requests", len(store.Keys()), got)
+	}
+}
+
+// rangeStore records the last range that was requested. Its responses continue to the end of the object.
+type rangeStore struct {
+	objstore.Store
+	last [2]int64
+}
+
+func (s *rangeStore) Open(ctx context.Context, key string, position, length int64) (io.ReadCloser, error) {
+	s.last = [2]int64{position, length}
+	return s.Store.Open(ctx, key, position, -1)
+}
+
+func TestRangeRequestsOnlyItsOwnBytes(t *testing.T) {
+	const sealed = 4096 + 12 + 16 // An encrypted chunk has a nonce and a tag.
+	log := testLog(testLogSize)
+	for name, want := range map[string][2]int64{"files": {5000, 3192}, "encrypted": {sealed, sealed}} {
+		store := &rangeStore{Store: memstore.New()}
+		l := openVariant(t, store, name)
+		r := must.Get(l.Open(t.Context(), testPartition, write(t, l, log, testIndexes)))(t)
+		got, err := readLog(t.Context(), r, 5000, 3192)
+		if err != nil || !bytes.Equal(got, log[5000:8192]) || store.last != want {
+			t.Errorf("%s: got %d bytes from the range %v: %v", name, len(got), store.last, err)
+		}
+	}
+}
+
+func TestObjectMayHaveExactlyItsMaximumSize(t *testing.T) {
+	store := memstore.New()
+	store.Put("key", testLog(10))
+	must.Get(readObject(t.Context(), store, "key", 10))(t)
+}

@@ -29,6 +29,8 @@ func TestOpen(t *testing.T) {
 		{"", aivenClass, inBucket + "key.prefix=p/", "layout.aiven in s3:/b/p"},
 		{"", aivenClass, inDirectory, "layout.aiven in file:///tier"},
 		{"/tier", aivenClass, inDirectory, "layout.aiven in file:///tier"},
+		{"s3://b/p", "", "chunk.size=1", "layout.aiven in s3:/b/p"},
+		{"s3://b/p", "", compression + "chunk.size=134217728", "layout.aiven in s3:/b/p"},
 
 		{"", "", "", "no store is configured"},
 		{"", "com.example.Manager", "", "cannot load Java classes"},
@@ -43,9 +45,13 @@ func TestOpen(t *testing.T) {
 		{"s3://b", "", "upload.rate.limit.bytes.per.second=2000000", "copy.max.bytes.per.second"},
 		{"s3://b", "", "encryption.enabled=yes", "true or false"},
 		{"s3://b", "", compression + "chunk.size=100", "from 4096"},
+		{"s3://b", "", compression + "chunk.size=134217729", "from 4096"},
+		{"s3://b", "", "chunk.size=0", "from 4096"},
+		{"s3://b", "", "chunk.size=2147483648", "from 4096"},
 		{"s3://b", "", encryption + "encryption.key.pair.id=b", "set it to an ID from"},
 		{"s3://b", "", encryption + "encryption.key.pairs=a,b", "b.private.key.file is not set"},
 		{"s3://b", "", encryption + "encryption.key.pairs.a.public.key.file=doc.go", "no usable RSA key"},
+		{"s3://b", "", encryption + "encryption.key.pairs.a.public.key.file=testdata/a.private.pem", "no usable RSA"},
 		{"s3://b", "", encryption + "encryption.key.pairs.a.public.key.file=testdata/b.public.pem", "belong together"},
 	} {
 		settings := config.StoreSettings{
