@@ -244,3 +244,60 @@ func TestStopFetchingIsIgnoredForOlderLeaderEpoch(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 }
+
+// inSession returns a Fetcher whose leader has one partition in its session, and the entry of that partition.
+func inSession(now time.Time) (*Fetcher, Partition) {
+	f := New(time.Second)
+	f.Follow(Key{}, 2, State{})
+	r, _ := f.Next(now)
+	f.RequestSucceeded(7)
+	return f, r.Partitions[0]
+}
+
+func TestOnlyCurrentEventsChangeTheSession(t *testing.T) {
+	now := time.Unix(1000, 0)
+	moved := stateOf(5, 2)
+	older, unknown := Partition{LeaderEpoch: 1}, Partition{Key: keyOf(9), LeaderEpoch: 2}
+	for name, c := range map[string]struct {
+		event     func(f *Fetcher, current Partition)
+		hasEffect bool
+	}{
+		"follow again":     {func(f *Fetcher, _ Partition) { f.Follow(Key{}, 2, moved) }, false},
+		"suspend":          {func(f *Fetcher, p Partition) { f.Suspend(p) }, true},
+		"suspend unknown":  {func(f *Fetcher, _ Partition) { f.Suspend(unknown) }, false},
+		"throttle":         {func(f *Fetcher, p Partition) { f.Throttle(p.Key, now, time.Second) }, true},
+		"throttle unknown": {func(f *Fetcher, _ Partition) { f.Throttle(unknown.Key, now, time.Second) }, false},
+		"success":          {func(f *Fetcher, p Partition) { f.StepSucceeded(p, moved) }, true},
+		"older success":    {func(f *Fetcher, _ Partition) { f.StepSucceeded(older, moved) }, false},
+		"unknown success":  {func(f *Fetcher, _ Partition) { f.StepSucceeded(unknown, moved) }, false},
+		"failure":          {func(f *Fetcher, p Partition) { f.StepFailed(p, moved, now) }, true},
+		"older failure":    {func(f *Fetcher, _ Partition) { f.StepFailed(older, moved, now) }, false},
+		"unknown failure":  {func(f *Fetcher, _ Partition) { f.StepFailed(unknown, moved, now) }, false},
+	} {
+		f, current := inSession(now)
+		f.Follow(keyOf(1), 2, State{}) // This partition keeps the session open.
+		f.Next(now)
+		f.RequestSucceeded(7)
+		c.event(f, current)
+		hasChanges := f.HasChanges()
+		if r, _ := f.Next(now); hasChanges != c.hasEffect || r.IsUnchanged() == c.hasEffect {
+			t.Errorf("%s: HasChanges is %t, and the request is %+v", name, hasChanges, r)
+		}
+	}
+	if full := (Request{}); full.IsUnchanged() {
+		t.Error("a full request leaves the session unchanged")
+	}
+}
+
+func TestThrottleDoesNotShortenAPause(t *testing.T) {
+	now := time.Unix(1000, 0)
+	f, p := inSession(now)
+	f.Throttle(p.Key, now, time.Minute)
+	f.Throttle(p.Key, now, time.Second)
+	if r, ok := f.Next(now.Add(time.Minute - 1)); ok {
+		t.Errorf("got %+v during the pause", r)
+	}
+	if _, ok := f.Next(now.Add(time.Minute)); !ok {
+		t.Error("the pause has not ended")
+	}
+}
