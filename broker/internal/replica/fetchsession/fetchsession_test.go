@@ -160,7 +160,10 @@ func TestPartitionsPerFetchSessionAreLimited(t *testing.T) {
 	if err != nil || id == NoSession {
 		t.Fatalf("session %d, %v", id, err)
 	}
-	if _, err := begin(c, Request{SessionID: id, Epoch: 1, Partitions: many(maxPartitions, 1)},
+	if _, err := begin(c, Request{SessionID: id, Epoch: 1}, now); err != nil {
+		t.Errorf("a session at the limit: %v", err)
+	}
+	if _, err := begin(c, Request{SessionID: id, Epoch: 2, Partitions: many(maxPartitions, 1)},
 		now); !errors.Is(err, kerr.FetchSessionIDNotFound) {
 		t.Errorf("adding a partition above the limit: got %v, want FETCH_SESSION_ID_NOT_FOUND", err)
 	}
@@ -384,5 +387,80 @@ func TestConsumerSessionMemoryIsBounded(t *testing.T) {
 			now.Add(time.Hour)) == NoSession {
 			t.Errorf("follower %v: no session", follower)
 		}
+	}
+}
+
+func TestEvictionFollowsPrivilegeSizeAndAge(t *testing.T) {
+	type session struct {
+		isFollower bool
+		size       int
+		age, idle  time.Duration
+	}
+	const old = evictionAge + 1
+	const none = -1
+	consumer := func(size int) session { return session{size: size, age: old} }
+	follower := func(size int) session { return session{isFollower: true, size: size, age: old} }
+	young := session{size: 1, age: evictionAge}
+	for name, c := range map[string]struct {
+		held   []session
+		added  session
+		victim int
+	}{
+		"unused":                  {[]session{consumer(1), {true, 9, 2 * old, old}, consumer(2)}, consumer(3), 1},
+		"almost unused":           {[]session{{false, 9, old, evictionAge}}, consumer(3), none},
+		"young":                   {[]session{young}, consumer(3), none},
+		"old among young":         {[]session{young, young, young, consumer(2), young}, consumer(3), 3},
+		"smallest":                {[]session{consumer(2), consumer(1), consumer(3)}, consumer(4), 1},
+		"lowest ID":               {[]session{consumer(1), consumer(1)}, consumer(2), 0},
+		"same size":               {[]session{consumer(3)}, consumer(3), none},
+		"follower for a consumer": {[]session{follower(1)}, consumer(3), none},
+		"consumer for a follower": {[]session{follower(1), consumer(9), follower(2)}, follower(3), 1},
+		"smaller follower":        {[]session{follower(4), follower(2)}, follower(3), 1},
+		"larger follower":         {[]session{follower(4)}, follower(3), none},
+	} {
+		for range 20 { // The cache visits its sessions in random order.
+			cache := NewCache(len(c.held))
+			total := 0
+			for i, s := range c.held {
+				held := &Session{id: int32(i), privileged: s.isFollower, cachedSize: s.size, created: now.Add(-s.age)}
+				cache.touch(held, s.size, now.Add(-s.idle))
+				cache.sessions[held.id] = held
+				total += s.size
+			}
+			if _, partitions, _ := cache.Stats(); partitions != total {
+				t.Fatalf("%s: the cache has %d partitions, want %d", name, partitions, total)
+			}
+			got := none
+			if victim := cache.evictFor(c.added.isFollower, c.added.size, now); victim != nil {
+				got = int(victim.id)
+			}
+			if got != c.victim {
+				t.Fatalf("%s: session %d was evicted, want %d", name, got, c.victim)
+			}
+		}
+	}
+}
+
+func TestSessionsMayGrowUpToTheLimits(t *testing.T) {
+	c := NewCache(2)
+	c.consumerLimit = 2
+	longest := partitionsNamed(strings.Repeat("x", 249))
+	if _, err := begin(c, Request{SessionID: start(t, c, "a"), Epoch: 1, Partitions: longest}, now); err != nil {
+		t.Errorf("a consumer at the limits: %v", err)
+	}
+	follower := Request{FromReplica: true, Partitions: partitionsNamed("a", "b", "c")}
+	if c.create(follower, now) == nil {
+		t.Error("a follower counts towards the limit of the consumers")
+	}
+	if _, _, evictions := c.Stats(); evictions > 0 {
+		t.Error("a follower has evicted a session although a slot was free")
+	}
+}
+
+func TestRefusalOfAFollowerDoesNotAffectConsumers(t *testing.T) {
+	c := NewCache(1)
+	follower := Request{FromReplica: true}
+	if c.create(follower, now) == nil || c.create(follower, now) != nil || c.refuses(&Request{}, now) {
+		t.Error("the cache remembers the refusal of the second follower")
 	}
 }

@@ -107,3 +107,44 @@ func TestConcurrentPartitionChangesAreNotMissed(t *testing.T) {
 		}
 	}
 }
+
+func TestFetchMayWaitLongOnlyWhileAllPartitionsAreIdle(t *testing.T) {
+	c := NewCache(10)
+	full, _ := begin(c, Request{}, now)
+	if full.IsIncremental() || full.FinishEmpty() != NoSession {
+		t.Fatal("a full fetch has a session before Finish")
+	}
+	id := start(t, c, "a", "b")
+	f, _ := begin(c, Request{SessionID: id, Epoch: 1}, now)
+	var watchers [2]Watchers
+	wakeups := 0
+	wake := func(*Session) { wakeups++ }
+	markIdle := func(i int) {
+		f.Watch(i, &watchers[i])
+		f.MarkIdle(i)
+	}
+	check := func(step string, hasIdle, mayWait bool) {
+		t.Helper()
+		if !f.IsIncremental() || f.HasIdle() != hasIdle || f.WaitIdle(wake) != mayWait {
+			t.Fatalf("%s: HasIdle is %t, and WaitIdle is %t", step, f.HasIdle(), f.WaitIdle(wake))
+		}
+	}
+	check("at first", false, false)
+	markIdle(0)
+	check("with one idle partition", true, false)
+	markIdle(1)
+	check("with two idle partitions", true, true)
+	watchers[0].Activate()
+	check("after Activate", true, false)
+	if f.FinishEmpty() != id {
+		t.Fatal("an empty response lacks the session ID")
+	}
+	check("after an empty response", false, false)
+	markIdle(0)
+	markIdle(1)
+	c.close(id)
+	check("after the end of the session", true, false)
+	if wakeups != 1 {
+		t.Errorf("the waiting fetch was woken %d times", wakeups)
+	}
+}
