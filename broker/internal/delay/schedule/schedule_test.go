@@ -2,6 +2,7 @@ package schedule
 
 import (
 	"cmp"
+	"iter"
 	"maps"
 	"math"
 	"reflect"
@@ -183,4 +184,133 @@ func TestEveryReplicaOfACompactedLogMatchesTheModel(t *testing.T) {
 			},
 		})
 	})
+}
+
+func emptySchedule(t *testing.T) *Schedule {
+	db := must.Get(localstore.Memory("", nil))(t)
+	return must.Get(Open(must.Get(db.Open(""))(t)))(t)
+}
+
+// commit applies a batch at the end of the log, and returns the result of Apply.
+func commit(t *testing.T, s *Schedule, b record.Batch) int {
+	b.SetBaseOffset(s.Next)
+	b.SetMaxTimestamp(record.LogAppendTime, 1)
+	size := must.Get(s.Apply(b))(t)
+	must.OK(t, s.Commit(b.NextOffset(), 0))
+	return size
+}
+
+// dueRecords returns a batch of records that are due at once.
+func dueRecords(key []byte, values ...[]byte) record.Batch {
+	b := record.NewBuilder(record.NewOptions(0))
+	for _, value := range values {
+		b.Append(1, key, value, record.Header{Key: "deliver-after", Value: []byte("0")})
+	}
+	return b.Build()
+}
+
+func TestOutboxTakesTheLongestPrefixThatFits(t *testing.T) {
+	const messageSize = 13 // A null key, the length of the value and the number of headers take one byte each.
+	small := make([]byte, 10)
+	for _, c := range []struct {
+		values   [][]byte
+		maxBytes int
+		want     int32
+	}{
+		{[][]byte{small, small, small}, DeliverySize(2*messageSize, 2), 2},
+		{[][]byte{small, small, small}, DeliverySize(2*messageSize, 2) - 1, 1},
+		{[][]byte{small, make([]byte, 1000), small}, 500, 1},
+		{slices.Repeat([][]byte{small}, maxOutboxCount+1), math.MaxInt, maxOutboxCount},
+	} {
+		s := emptySchedule(t)
+		commit(t, s, dueRecords(nil, c.values...))
+		b, isFull := s.Take(1, 0, 7, c.maxBytes)
+		// The batch has one receipt for each record, and the outbox.
+		if got := b.Count() - 1; got != c.want || !isFull {
+			t.Errorf("%d bytes: took %d records, want %d, and isFull is %t", c.maxBytes, got, c.want, isFull)
+		}
+	}
+}
+
+func TestDeliverySizeIsACloseUpperBound(t *testing.T) {
+	for count, valueSize := range map[int]int{1: 1 << 18, 1000: 1} {
+		o := Outbox{}
+		for range count {
+			o.Messages = appendMessage(o.Messages, &record.Record{Value: make([]byte, valueSize)})
+		}
+		size := len(o.Delivery(0))
+		// A codec may enlarge data that it cannot compress.
+		if got := DeliverySize(len(o.Messages), count); got < size+size/100 || got > 2*size {
+			t.Errorf("%d records: the bound is %d for a batch of %d bytes", count, got, size)
+		}
+	}
+}
+
+func TestOnlyClientsReplaceAndCancelRecords(t *testing.T) {
+	s := emptySchedule(t)
+	key, value := make([]byte, 1000), make([]byte, 10_000)
+	if size := commit(t, s, dueRecords(key, value, value, value)); size < 3*(2*len(key)+len(value)) {
+		t.Errorf("the keys and the messages of three records need only %d bytes", size)
+	}
+	cancel := record.NewBuilder(record.NewOptions(0))
+	cancel.Append(1, key, nil)
+	commit(t, s, cancel.Build())
+	commit(t, s, dueRecords(nil, value, value))
+	receipts, _ := s.Take(1, 0, 7, math.MaxInt)
+	commit(t, s, receipts)
+	if s.Replaced != 2 || s.Canceled != 1 || s.Waiting != 0 {
+		t.Errorf("%d records were replaced, %d were canceled, and %d wait", s.Replaced, s.Canceled, s.Waiting)
+	}
+}
+
+func TestOutboxOfANewerVersionIsRejected(t *testing.T) {
+	newer := Outbox{OutboxHeader: OutboxHeader{Version: 1}}
+	if _, err := emptySchedule(t).Apply(newer.Record()); err == nil {
+		t.Error("the outbox is accepted")
+	}
+}
+
+// countingStore counts the reads of a store.
+type countingStore struct {
+	localstore.Store
+	gets, steps int
+	lastStart   []byte
+}
+
+func (s *countingStore) Get(key []byte) []byte {
+	s.gets++
+	return s.Store.Get(key)
+}
+
+func (s *countingStore) Scan(start, end []byte) iter.Seq2[[]byte, []byte] {
+	s.lastStart = start
+	return func(yield func(key, value []byte) bool) {
+		for key, value := range s.Store.Scan(start, end) {
+			s.steps++
+			if !yield(key, value) {
+				return
+			}
+		}
+	}
+}
+
+func TestDeliveryReadsOnlyTheFirstWaitingRecords(t *testing.T) {
+	s := emptySchedule(t)
+	commit(t, s, dueRecords(nil, slices.Repeat([][]byte{{1}}, 100)...))
+	receipts, _ := s.Take(1, 0, 7, DeliverySize(10*4, 10))
+	store := &countingStore{Store: s.store}
+	s.store = store
+	commit(t, s, receipts)
+	if s.Waiting != 90 || store.gets > 0 || store.steps < 10 || store.steps > 20 {
+		t.Errorf("%d records wait after %d lookups and %d steps", s.Waiting, store.gets, store.steps)
+	}
+
+	// A search does not step again over the times at which nothing has been due.
+	receipts, _ = s.Take(1, 0, 7, math.MaxInt)
+	commit(t, s, receipts)
+	s.NextDue(5)
+	s.NextDue(6)
+	if dueMs := newEntry(store.lastStart, nil).DueMs; dueMs != 5 {
+		t.Errorf("the search begins at the time %d", dueMs)
+	}
 }
