@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -109,5 +110,67 @@ func TestPeersCountUntilTheyAreReplacedOrForgotten(t *testing.T) {
 			t.Errorf("%d peers have been observed, want none", n)
 		}
 		expect("its removal", 0)
+	})
+}
+
+func TestEachStepAndSuspensionCountsOnce(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var offset, slept time.Duration
+		clock := New(func() time.Time { return time.Now().Add(offset) })
+		clock.slept = 0
+		clock.suspended = func() time.Duration { return slept }
+		for _, step := range []struct{ jump, sleep, want time.Duration }{
+			{jump: maxStep, want: maxStep},
+			{jump: time.Hour, sleep: time.Hour, want: maxStep + time.Hour},
+			{jump: time.Minute, want: maxStep + time.Hour},
+			{sleep: maxStep, want: maxStep + time.Hour},
+		} {
+			offset += step.jump
+			slept += step.sleep
+			if got := time.Until(clock.Read().Steady); got != step.want {
+				t.Fatalf("%+v: the steady time is off by %v", step, got)
+			}
+		}
+	})
+}
+
+func TestClocksMayDifferByTheTolerance(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		for offset, agrees := range map[time.Duration]bool{Tolerance: true, Tolerance + 1: false} {
+			clock := New(nil)
+			at := time.Now().Add(offset)
+			clock.Observe(1, time.Now(), Reading{at, at})
+			if _, err := clock.Now(); (err == nil) != agrees {
+				t.Errorf("a peer that is ahead by %v: got %v", offset, err)
+			}
+		}
+	})
+}
+
+// A response that is slow in only one direction yields bounds that just touch the exact ones.
+func TestExactBoundsSurviveAOneSidedDelay(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		now := time.Now()
+		sent := now.Add(-time.Second)
+		for _, at := range []time.Time{sent, now} {
+			clock := New(nil)
+			clock.Observe(1, now, Reading{now, now})
+			clock.Observe(1, sent, Reading{at, at})
+			if got, err := clock.Now(); err != nil || got.Sub(clock.Passed()) > maxDrift {
+				t.Errorf("Now is %v after Passed: %v", got.Sub(clock.Passed()), err)
+			}
+		}
+	})
+}
+
+func TestRunningTimeDoesNotCountAsSuspended(t *testing.T) {
+	// A result can be too low if the thread is interrupted, so the test takes the highest of a few.
+	sample := func() time.Duration { return max(suspended(), suspended(), suspended()) }
+	must.Eventually(t, "the suspended time stands still", func() bool {
+		before, began := sample(), time.Now()
+		for time.Since(began) < time.Millisecond {
+			sample()
+		}
+		return (sample() - before).Abs() < time.Millisecond/2
 	})
 }
