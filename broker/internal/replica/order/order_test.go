@@ -212,3 +212,25 @@ func TestRerouteHoldsUpOnlyLaterBatchesForAWhile(t *testing.T) {
 		t.Error("only a batch above the sequence number 0 must wait, and only for RerouteTTL")
 	}
 }
+
+func TestRejectedAndDeferredBatchesDoNotAffectEachOther(t *testing.T) {
+	var c Connection
+	c.Defer(batch(1, 0, 0))
+	c.Reject(batch(1, 1, 0))
+	c.Settle(batch(1, 0, 0), Stored)
+	wantPredecessor(t, &c, batch(1, 2, 0), Rejected)
+	c.Defer(batch(1, 2, 0))
+	c.Settle(batch(1, 2, 0), Stored)
+	wantPredecessor(t, &c, batch(1, 3, 0), Rejected)
+}
+
+func TestDeferredBatchesOfOneProducerAreKeptPerPartition(t *testing.T) {
+	var c Connection
+	c.Defer(batch(1, 0, 0))
+	c.Defer(batch(2, 0, 0))
+	wantPredecessor(t, &c, batch(1, 1, 0), None)
+	c.Settle(batch(1, 1, 0), Stored)
+	// The success of an earlier attempt does not settle the retry either.
+	c.Settle(batch(2, 0, -time.Second), Stored)
+	wantPredecessor(t, &c, batch(2, 1, 0), Deferred)
+}
