@@ -2,11 +2,18 @@ package metalog
 
 import (
 	"bytes"
+	"os"
 	"reflect"
 	"testing"
+	"testing/synctest"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/base/flex"
 	"moldau.dev/moldau/broker/internal/remote/tiering/remotemeta"
+	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -65,4 +72,66 @@ func FuzzSnapshot(f *testing.F) {
 	_, _, file := snapshotOf(f, 3)
 	f.Add(file)
 	f.Fuzz(func(_ *testing.T, data []byte) { _, _ = readSnapshot(bytes.NewReader(data), &remotemeta.Index{}) })
+}
+
+func TestUnknownSnapshotVersionIsRejected(t *testing.T) {
+	for _, version := range []byte{0, snapshotVersion + 1} {
+		c := flex.Decoder(append([]byte{0, version}, "0123456789abcdef\x01"...))
+		new(snapshotHeader).code(&c)
+		if c.Err() == nil {
+			t.Errorf("version %d is accepted", version)
+		}
+	}
+}
+
+func TestRestartContinuesFromAnIntactSnapshot(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		disk := memfs.New()
+		p := storedIn(0)
+		c.createTopic(leader, leader)
+		l, stop := c.run(disk)
+		must.OK(t, l.Append(c.briefly(), added(p, 0, 0)))
+		stop()
+
+		c.fail(kmsg.Fetch, kerr.KafkaStorageError.Code)
+		l, stop = c.run(disk)
+		synctest.Wait()
+		must.OK(t, l.SyncAll(c.briefly()))
+		wantSegments(t, l, p, "[0]")
+		stop()
+		c.wantLogged("level=WARN", 0)
+
+		file := must.Get(disk.OpenFile("/snapshot", os.O_WRONLY, 0))(t)
+		must.OK(t, file.Truncate(must.Get(file.Size())(t)-1))
+		wantSegments(t, c.open(disk), p, "[]")
+		c.wantLogged("Ignoring the snapshot", 1)
+	})
+}
+
+func TestSnapshotIsSavedIfItIsWorthwhileAndNoRepairIsPending(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		for _, test := range []struct {
+			unsaved         int
+			lost            []int32
+			isLast, isSaved bool
+		}{
+			{unsaved: 0, isLast: true},
+			{unsaved: 1, isLast: true, isSaved: true},
+			{unsaved: 1, isLast: true, lost: []int32{0}},
+			{unsaved: minUnsaved - 1},
+			{unsaved: minUnsaved, isSaved: true},
+		} {
+			disk := memfs.New()
+			l := c.open(disk)
+			for start := range kafka.Offset(minUnsaved / 5) {
+				l.index.Apply(added(events, start, 0))
+			}
+			l.unsaved = test.unsaved
+			l.lost = test.lost
+			l.saveSnapshot(test.isLast)
+			if _, err := disk.Stat("/snapshot"); (err == nil) != test.isSaved {
+				t.Errorf("%+v: got %v", test, err)
+			}
+		}
+	})
 }
