@@ -135,7 +135,7 @@ func TestBrokersOfARackShareOneDownload(t *testing.T) {
 		}
 		image := delta.Apply(5, 1)
 		store := memstore.New()
-		var answer func(kafka.NodeID, objects.Query) ([]byte, error)
+		var respond func(kafka.NodeID, objects.Query) ([]byte, error)
 		var brokers []*objects.Cache
 		for id := range kafka.NodeID(6) {
 			o := objectOptions(store)
@@ -145,11 +145,11 @@ func TestBrokersOfARackShareOneDownload(t *testing.T) {
 				if holder == id || holder < 3 {
 					t.Errorf("broker %d asks broker %d", id, holder)
 				}
-				return answer(holder, q)
+				return respond(holder, q)
 			}
 			brokers = append(brokers, objects.New(o))
 		}
-		answer = func(holder kafka.NodeID, q objects.Query) ([]byte, error) {
+		respond = func(holder kafka.NodeID, q objects.Query) ([]byte, error) {
 			return brokers[holder].ReadHere(t.Context(), q)
 		}
 		const count = 20
@@ -176,7 +176,7 @@ func TestBrokersOfARackShareOneDownload(t *testing.T) {
 
 		for text, err := range map[string]error{"xxxx": fs.ErrClosed, "678": nil} {
 			time.Sleep(time.Millisecond)
-			answer = func(kafka.NodeID, objects.Query) ([]byte, error) { return []byte(text), err }
+			respond = func(kafka.NodeID, objects.Query) ([]byte, error) { return []byte(text), err }
 			wantDownload(t, brokers[3], putObject(store, 4, 0), 10)
 		}
 	})
