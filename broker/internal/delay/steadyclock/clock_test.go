@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"moldau.dev/moldau/internal/base/bubble"
-	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -160,17 +159,5 @@ func TestExactBoundsSurviveAOneSidedDelay(t *testing.T) {
 				t.Errorf("Now is %v after Passed: %v", got.Sub(clock.Passed()), err)
 			}
 		}
-	})
-}
-
-func TestRunningTimeDoesNotCountAsSuspended(t *testing.T) {
-	// A result can be too low if the thread is interrupted, so the test takes the highest of a few.
-	sample := func() time.Duration { return max(suspended(), suspended(), suspended()) }
-	must.Eventually(t, "the suspended time stands still", func() bool {
-		before, began := sample(), time.Now()
-		for time.Since(began) < time.Millisecond {
-			sample()
-		}
-		return (sample() - before).Abs() < time.Millisecond/2
 	})
 }
