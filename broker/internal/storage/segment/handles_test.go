@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -129,4 +130,51 @@ func TestOpenFileCacheLeaksNoFilesUnderConcurrentUse(t *testing.T) {
 	if n := handles.NumOpen(); n != 0 {
 		t.Errorf("got %d open files while none is in use, want 0", n)
 	}
+}
+
+func TestHandlesCloseOnlyIdleFilesAndOnlyAboveTheLimit(t *testing.T) {
+	fs := memfs.New()
+	handles := NewHandles(4)
+	var segments []*Segment
+	for i := range 6 {
+		segments = append(segments, unsyncedSegment(t, fs, handles, fmt.Sprintf("/p-%d", i)))
+		checkEqual(t, "open files", handles.NumOpen(), min(i+1, 4))
+	}
+	read := func(s *Segment) *Slice {
+		slice, _, err := s.Read(0, 1, 1, true)
+		must.OK(t, err)
+		return &slice
+	}
+	fs.SetMaxOpen(4)
+	inUse := read(segments[0])
+	checkEqual(t, "open files after EMFILE", handles.NumOpen(), 3)
+	handles.CloseIdle()
+	read(segments[1]).Release()
+	handles.CloseIdle()
+	checkEqual(t, "files in use or used recently", handles.NumOpen(), 2)
+	handles.CloseIdle()
+	checkEqual(t, "files in use", handles.NumOpen(), 1)
+	must.Get(inUse.ReadAll(nil))(t)
+	inUse.Release()
+}
+
+func TestCloseFilesSyncsOnlyRecords(t *testing.T) {
+	f := newFixture(t, uniformBatches(3)...)
+	must.OK(t, f.Seal())
+	f.checkChanges(f.CloseFiles, "sync .log")
+	checkEqual(t, "open files", f.dir.handles.NumOpen(), 0)
+	f.add(batchAt(103))
+	f.faults.FailNth(1, errInjected, faultfs.Sync)
+	checkErrorIs(t, "CloseFiles", f.CloseFiles(), errInjected)
+}
+
+func TestFilesInUseMayExceedTheLimit(t *testing.T) {
+	fs := memfs.New()
+	handles := NewHandles(1)
+	for i := range 3 {
+		slice, _, err := unsyncedSegment(t, fs, handles, fmt.Sprintf("/p-%d", i)).Read(0, 1, 1, true)
+		must.OK(t, err)
+		defer slice.Release()
+	}
+	checkEqual(t, "open files", handles.NumOpen(), 3)
 }

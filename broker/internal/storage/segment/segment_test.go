@@ -360,6 +360,7 @@ func TestAbortedTransactionsAreFilteredByOffsetRange(t *testing.T) {
 		done       bool
 	}{
 		{0, 100, txns, false},
+		{0, 0, nil, true},
 		{0, 5, txns[:1], true},
 		// The search stops at the first aborted transaction, because its last stable offset (11) is beyond the
 		// requested range.
@@ -389,6 +390,9 @@ func TestSegmentFileNamesAreFormattedAndParsed(t *testing.T) {
 		if base, suffix, ok := ParseFileName(name); !ok || base != 42 || suffix != want {
 			t.Errorf("%s: %d, %s, %v", name, base, suffix, ok)
 		}
+	}
+	if _, _, ok := ParseFileName(FileName(0, LogSuffix)); !ok {
+		t.Error("the base offset 0 was rejected")
 	}
 	for _, name := range []string{
 		"", ".log", "-1.log", "+1.log", "leader-epoch-checkpoint", "partition.metadata", "99999999999999999999.log",

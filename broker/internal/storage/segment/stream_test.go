@@ -3,9 +3,13 @@ package segment
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
+	"slices"
 	"testing"
+	"testing/iotest"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 )
@@ -70,4 +74,61 @@ func FuzzStream(f *testing.F) {
 		Boundaries(data, 0, 1<<20, 1<<16)
 		OffsetBeforeTimestamp(data, 0, 100, 1000)
 	})
+}
+
+func TestStreamChecksOffsetsAndFormats(t *testing.T) {
+	// The batches follow one with offset 101. The stream has the offsets from 100 to 109, and starts at position 1000.
+	for name, test := range map[string]struct {
+		second         record.Batch
+		dense, corrupt bool
+	}{
+		"adjacent":      {batchAt(102), true, false},
+		"gap":           {batchAt(109), false, false},
+		"old format":    {oldMessage(102, 0), true, false},
+		"forbidden gap": {batchAt(103), true, true},
+		"overlap":       {batchAt(101), false, true},
+		"at the end":    {batchAt(110), false, true},
+		"reference":     {referenceAt(102, 1), false, true},
+	} {
+		data := slices.Concat(batchAt(101), test.second)
+		s := Stream{
+			Reader: bytes.NewReader(data), Position: 1000, Size: int64(len(data)), Start: 100, End: 110,
+			Dense: test.dense, EpochAt: alwaysTestEpoch,
+		}
+		got := must.Get(s.Next())(t)
+		if test.corrupt {
+			checkEqual(t, name, got, batchAt(101))
+			checkCorruptAt(t, name, errorOf(s.Next()), 1100)
+		} else {
+			checkEqual(t, name, got, data)
+			checkErrorIs(t, name, errorOf(s.Next()), io.EOF)
+		}
+	}
+}
+
+func TestStreamReportsAReaderThatEndsEarlyOrFails(t *testing.T) {
+	data := streamOf(readChunkSize)
+	for _, size := range []int{0, 100, readChunkSize} {
+		s := Stream{Reader: bytes.NewReader(data[:size]), Size: int64(len(data)), End: 1, EpochAt: alwaysTestEpoch}
+		checkErrorIs(t, fmt.Sprint(size, " bytes"), errorOf(s.Next()), io.ErrUnexpectedEOF)
+	}
+	s := Stream{Reader: iotest.ErrReader(errInjected), Size: batchSize}
+	checkErrorIs(t, "failing reader", errorOf(s.Next()), errInjected)
+}
+
+func TestRemoteIndexesAreSearchedInMemory(t *testing.T) {
+	checkEqual(t, "large parts", Boundaries(uniformOffsets, testBase, 1000, 300), []Boundary{{400, 104}, {600, 106}})
+	checkEqual(t, "small parts", Boundaries(uniformOffsets, testBase, 400, 100), []Boundary{{200, 102}, {200, 102}})
+	for timestamp, want := range map[int64]kafka.Offset{1020: 100, 1021: 102, 1040: 102, 1041: 104, 2000: 108} {
+		checkEqual(t, fmt.Sprint(timestamp), OffsetBeforeTimestamp(uniformTimes, testBase, 109, timestamp), want)
+	}
+}
+
+func TestTemporarySegmentHasAPrefixAndIsNotSynced(t *testing.T) {
+	f := newFixture(t)
+	f.Segment = NewTemporary(f.dir, "cache-", testBase)
+	f.add(batchAt(100))
+	f.checkChanges(f.CloseFiles)
+	checkEqual(t, "path", f.Path(), "/p-0/cache-00000000000000000100.log")
+	f.checkBatches(batchList{batchAt(100)})
 }
