@@ -385,3 +385,42 @@ func TestAppendByKnownProducerDoesNotAllocate(t *testing.T) {
 		t.Error("a Manager without producers has allocated a map")
 	}
 }
+
+func TestBatchWithAPredecessorMustFollowAKnownBatch(t *testing.T) {
+	m := managerWith(dataSpec{id: 1}.batch())
+	for spec, want := range map[dataSpec]error{
+		{id: 1, sequence: 1}: nil,
+		{id: 1, sequence: 2}: ErrOvertakes,
+		{id: 2, sequence: 1}: ErrOvertakes,
+	} {
+		_, err := m.CheckAppend(spec.batch(), Append{Origin: record.Client, HasPredecessor: true})
+		if !errors.Is(err, want) {
+			t.Errorf("%+v: got %v, want %v", spec, err, want)
+		}
+	}
+}
+
+func TestOnlyANewEpochReplacesAPendingVerification(t *testing.T) {
+	first := Verification{ProducerID: 1, ProducerEpoch: 1, BaseSequence: 3}
+	for name, test := range map[string]struct {
+		second Verification
+		// highest is the highest sequence number that the producer's first batch may have.
+		highest int32
+	}{
+		"same epoch":            {Verification{ProducerEpoch: 1, BaseSequence: 5, SupportsEpochBump: true}, 3},
+		"old epoch":             {Verification{ProducerEpoch: 0, BaseSequence: 1, SupportsEpochBump: true}, 3},
+		"new epoch":             {Verification{ProducerEpoch: 2, BaseSequence: 5}, 5},
+		"new epoch and version": {Verification{ProducerEpoch: 2, BaseSequence: 5, SupportsEpochBump: true}, 0},
+	} {
+		m := New(partition, nil)
+		test.second.ProducerID = 1
+		must.Get(m.StartVerification(first))(t)
+		must.Get(m.StartVerification(test.second))(t)
+		for sequence := range int32(7) {
+			spec := dataSpec{id: 1, epoch: max(1, test.second.ProducerEpoch), sequence: sequence, transactional: true}
+			if _, err := m.Check(spec.batch(), record.Client); (err == nil) != (sequence <= test.highest) {
+				t.Errorf("%s: sequence number %d: %v", name, sequence, err)
+			}
+		}
+	}
+}

@@ -68,6 +68,8 @@ func TestEmptyControlBatchIsSkipped(t *testing.T) {
 	batch[58] = 0
 	batch[59] = 0
 	batch[60] = 0
+	// An empty batch has no coordinator epoch that could be stale.
+	must.Get(managerWith(markerSpec{id: 1, coordinator: 5}.batch()).Check(batch, record.Coordinator))(t)
 	completed, err := m.Replay(batch)
 	must.OK(t, err)
 	if completed != nil || m.MapEndOffset() != 2 {
@@ -140,4 +142,46 @@ func (m *Manager) FirstUndecidedOffset() (kafka.Offset, bool) {
 		return kafka.UnknownOffset, false
 	}
 	return m.ongoing[0].firstOffset, true
+}
+
+func TestLastRecordsIgnoreBatchesAtTheHighWatermark(t *testing.T) {
+	m := managerWith(dataSpec{id: 1, epoch: 2, offset: 5}.batch(),
+		dataSpec{id: 1, epoch: 2, sequence: 1, count: 2, offset: 6}.batch())
+	for highWatermark, want := range map[kafka.Offset]kafka.Offset{5: kafka.UnknownOffset, 6: 5, 7: 5, 8: 7} {
+		if got := m.LastRecords(highWatermark)[1]; got != (LastRecord{2, want}) {
+			t.Errorf("high watermark %d: got %+v, want offset %d", highWatermark, got, want)
+		}
+	}
+}
+
+func TestNextSequenceIsKnownOnlyAfterABatchOfTheEpoch(t *testing.T) {
+	m := managerWith(dataSpec{id: 1, sequence: 4, count: 2}.batch(), markerSpec{id: 2, offset: 2}.batch())
+	for _, test := range []struct {
+		id    kafka.ProducerID
+		epoch kafka.ProducerEpoch
+		want  int32
+	}{{1, 0, 6}, {1, 1, 0}, {2, 0, 0}, {3, 0, 0}} {
+		if got, ok := m.NextSequence(test.id, test.epoch); got != test.want || ok != (test.want > 0) {
+			t.Errorf("%+v: got %d, %t", test, got, ok)
+		}
+	}
+}
+
+func TestTrackedTransactionsAreUnstableUntilTheLastMarkerIsReplicated(t *testing.T) {
+	m := New(partition, nil)
+	m.TrackUnreplicated(nil)
+	if got := m.Unstable(); got != nil {
+		t.Errorf("got %v, want nil", got)
+	}
+	m.TrackUnreplicated([]AbortedTxn{{1, 5, 10, 3}, {2, 3, 20, 21}})
+	unstable := m.Unstable()
+	for highWatermark, want := range map[kafka.Offset]kafka.Offset{11: 3, 20: 3, 21: kafka.UnknownOffset} {
+		if got, _ := unstable.FirstOffset(highWatermark); got != want {
+			t.Errorf("high watermark %d: got the first unstable offset %d, want %d", highWatermark, got, want)
+		}
+	}
+	m.OnHighWatermark(20)
+	if m.Unstable() != unstable {
+		t.Error("the list was built again although no transaction has changed")
+	}
 }

@@ -3,6 +3,7 @@ package producerstate
 import (
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -90,5 +91,47 @@ func TestNewRecordsAreNotTakenForADuplicateOfAnAbortedBatch(t *testing.T) {
 	}
 	if duplicate, err := m.CheckAppend(next, from); duplicate == nil {
 		t.Errorf("a retry in the current transaction is no duplicate: %v", err)
+	}
+}
+
+func TestConnectionKeepsItsExactOpeningTime(t *testing.T) {
+	opened := time.Unix(5, 1_234_567)
+	c := NewConnection(1, opened)
+	if c.OpenedAfter(opened) || !c.OpenedAfter(opened.Add(-time.Nanosecond)) {
+		t.Errorf("%+v was not opened at %v", c, opened)
+	}
+}
+
+func TestSenderAdmitsANewConnectionOnlyAfterTheFirstRejection(t *testing.T) {
+	var s Sender
+	for i, want := range []bool{false, false, true} {
+		// The first connection is rejected at the time 100, and the second one at 200.
+		c := Connection{Number: int64(i + 1), OpenedMs: int64(99 + i)}
+		if got := s.Admit(c, 100*c.Number); got != want {
+			t.Errorf("%+v: got %t", c, got)
+		}
+	}
+}
+
+func TestSenderRemembersOnlyTheLatestRejections(t *testing.T) {
+	for retried, want := range map[int64]bool{1: false, 2: true} {
+		var s Sender
+		for number := range int64(maxRejected + 1) {
+			s.Admit(Connection{Number: number + 1}, 0)
+		}
+		if got := s.Admit(Connection{Number: retried}, 0); got != want {
+			t.Errorf("retry on connection %d: got %t", retried, got)
+		}
+	}
+}
+
+func TestExpirationOfAnotherProducerKeepsTheCheckForDelayedBatches(t *testing.T) {
+	m := managerWith(markerSpec{id: 1}.batch(), markerSpec{id: 2, offset: 1, timestamp: 1}.batch())
+	m.RemoveExpired(DefaultExpiration.Milliseconds())
+	from := Append{Origin: record.Client, Connection: Connection{Number: 1}}
+	for id, want := range map[kafka.ProducerID]error{1: nil, 2: ErrMayBeLate} {
+		if err := m.Admit(dataSpec{id: id, transactional: true}.batch(), from, 0); !errors.Is(err, want) {
+			t.Errorf("producer %d: got %v, want %v", id, err, want)
+		}
 	}
 }

@@ -194,6 +194,7 @@ func TestSnapshotFileNamesAreFormattedAndParsed(t *testing.T) {
 	}
 	for name, want := range map[string]kafka.Offset{
 		"00000000000000000042.snapshot":         42,
+		"00000000000000000000.snapshot":         0,
 		"42.snapshot":                           -1,
 		"0000000000000000004x.snapshot":         -1,
 		"00000000000000000042.log":              -1,
@@ -497,4 +498,38 @@ func FuzzDecodeSnapshot(f *testing.F) {
 			t.Fatal(err)
 		}
 	})
+}
+
+func TestParseSnapshotListsEachRecentBatch(t *testing.T) {
+	m := managerWith(
+		dataSpec{id: 1, count: 2, timestamp: 10, transactional: true}.batch(),
+		dataSpec{id: 1, sequence: 2, offset: 2, timestamp: 20, transactional: true}.batch(),
+		markerSpec{id: 2, epoch: 4, offset: 3, timestamp: 30, coordinator: 7}.batch(),
+	)
+	want := []SnapshotEntry{
+		{Entry{1, 0, 1, 10, -1, -1}, 1, 1},
+		{Entry{1, 0, 2, 20, -1, 0}, 2, 0},
+		{Entry{2, 4, -1, 30, 7, -1}, -1, 0},
+	}
+	if got := must.Get(ParseSnapshot(m.Snapshot()))(t); !slices.Equal(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+	if got := m.SnapshotEntries(); !slices.Equal(got, want[1:]) {
+		t.Errorf("got the current state %+v, want %+v", got, want[1:])
+	}
+	if got := must.Get(ParseSnapshot(New(partition, nil).Snapshot()))(t); len(got) > 0 {
+		t.Errorf("got %+v for no producers", got)
+	}
+
+	// Two entries of one producer must both have a batch, even if their epochs are equal.
+	for _, entry := range []int{0, 1} {
+		_, err := ParseSnapshot(modified(m.Snapshot(), func(b []byte) []byte {
+			const lastOffsetAt = 14
+			b[snapshotHeaderSize+entry*snapshotEntrySize+lastOffsetAt] = 0xff
+			return b
+		}))
+		if _, corrupt := errors.AsType[*CorruptSnapshotError](err); !corrupt {
+			t.Errorf("entry %d has no batch: got %v", entry, err)
+		}
+	}
 }

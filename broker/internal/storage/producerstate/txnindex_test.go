@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/kafka"
 )
 
 var goldenTxns = []AbortedTxn{{1, 0, 10, 11}, {2, 5, 20, 21}, {1, 12, 30, 25}}
@@ -52,4 +53,18 @@ func FuzzParseAbortedTxn(f *testing.F) {
 			t.Fatalf("%x came back as %+v", data, txn)
 		}
 	})
+}
+
+func TestIsAbortedMatchesALinearSearch(t *testing.T) {
+	all := []AbortedTxn{{1, 2, 5, 3}, {2, 3, 7, 8}, {1, 8, 9, 10}, {2, 12, 14, 15}}
+	for id := range kafka.ProducerID(3) {
+		for offset := range kafka.Offset(16) {
+			want := slices.ContainsFunc(all, func(txn AbortedTxn) bool {
+				return txn.ProducerID == id && txn.FirstOffset <= offset && offset <= txn.LastOffset
+			})
+			if got := IsAborted(all, id, offset); got != want {
+				t.Errorf("producer %d at offset %d: got %t", id, offset, got)
+			}
+		}
+	}
 }
