@@ -96,6 +96,7 @@ func TestReadOffsetsParsesOrRejectsCheckpoints(t *testing.T) {
 			text: "0\n2\nt 1 5\nt 1 6\n",
 			want: map[kafka.TopicPartition]kafka.Offset{tp: 6},
 		},
+		"only a checksum":  {text: "0\n1\n#crc32c 0 0\n"},
 		"other version":    {text: "1\n0\n", corrupt: "unrecognised version 1"},
 		"no version":       {text: "x\n0\n", corrupt: `malformed version "x"`},
 		"no count":         {text: "0\nx\n", corrupt: `malformed number of entries "x"`},
@@ -224,6 +225,9 @@ func TestMetaPropertiesEscapingMatchesJava(t *testing.T) {
 	must.OK(t, err)
 	if got != m {
 		t.Errorf("read %+v", got)
+	}
+	if got, want := escapeProperty("\x1f ~\x7f"), `\u001F ~\u007F`; got != want {
+		t.Errorf("got %s for the limits of printable ASCII, want %s", got, want)
 	}
 }
 
@@ -360,7 +364,7 @@ func TestReadPartitionMetadataParsesOrRejectsFiles(t *testing.T) {
 	}
 	for _, text := range []string{
 		"x", "version: 1", "version: x\ntopic_id: " + whole[20:], "version: -1\n" + whole[11:],
-		"version:0\n" + whole[11:],
+		"version:0\n" + whole[11:], "version: 0\ntopic_id:" + whole[len(whole)-22:],
 		"version: 0\ntopic_id: " + strings.Repeat("A", 22), whole + "A",
 		"version: 0\ntopic_id: " + strings.Repeat("!", 22),
 	} {
@@ -544,4 +548,33 @@ func FuzzReadCleanShutdown(f *testing.F) {
 			t.Fatalf("clean %t, %v", clean, err)
 		}
 	})
+}
+
+func TestReadEntriesReturnsTheEntriesOrTheIOError(t *testing.T) {
+	fsys := faultfs.New(fsWithFile(t, "f", []byte("0\n1\na b\n")))
+	parse := func(fields []string) ([]string, bool) { return fields, true }
+	if got := must.Get(ReadEntries(fsys, "/f", parse))(t); !cmp.Equal(got, [][]string{{"a", "b"}}) {
+		t.Errorf("got %q", got)
+	}
+	fsys.FailNth(1, fs.ErrPermission)
+	if _, err := ReadEntries(fsys, "/f", parse); !errors.Is(err, fs.ErrPermission) {
+		t.Errorf("got %v, want the injected error", err)
+	}
+}
+
+func TestParseOffsetsKeepsTheFileOrder(t *testing.T) {
+	want := []PartitionOffset{{kafka.TopicPartition{Topic: "u"}, 5}, {kafka.TopicPartition{Topic: "t"}, 6}}
+	if got := must.Get(ParseOffsets("f", []byte("0\n2\nu 0 5\nt 0 6\n")))(t); !cmp.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+	_, err := ParseOffsets("f", []byte("1\n0\n"))
+	wantCorrupt(t, err, "unrecognised version")
+}
+
+func TestLoweringToTheCurrentOffsetWritesNothing(t *testing.T) {
+	fsys := faultfs.New(fsWithFile(t, "f", []byte("0\n1\nt 0 5\n")))
+	must.OK(t, LowerOffsets(fsys, "/f", map[kafka.TopicPartition]kafka.Offset{{Topic: "t"}: 5}))
+	if n := fsys.Count(faultfs.Write); n != 0 {
+		t.Errorf("got %d writes", n)
+	}
 }
