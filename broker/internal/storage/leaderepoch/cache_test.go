@@ -391,3 +391,95 @@ func TestFloatingEpochAlwaysBeginsAtTheLogEnd(t *testing.T) {
 		t.Errorf("the epoch 20 is still known as %d", epoch)
 	}
 }
+
+func TestFloatingEpochSkipsEpochsWithoutRecords(t *testing.T) {
+	for name, test := range map[string]struct {
+		cache           *Cache
+		requested, want kafka.LeaderEpoch
+	}{
+		"the last epoch has no records": {cacheOf([2]int64{2, 0}, [2]int64{5, 10}), 7, 2},
+		"no epoch has records":          {cacheOf([2]int64{5, 10}), 7, 7},
+		"no history":                    {cacheOf(), 0, 0},
+	} {
+		test.cache.SetFloating(20)
+		if epoch, end := test.cache.EndOffsetFor(test.requested, 10); epoch != test.want || end != 10 {
+			t.Errorf("%s: got epoch %d with the end offset %d, want %d and 10", name, epoch, end, test.want)
+		}
+	}
+}
+
+func TestObserveIgnoresUnknownAndRepeatedEpochs(t *testing.T) {
+	c := cacheOf()
+	c.Observe(kafka.NoLeaderEpoch, 0)
+	c.Observe(1, UndefinedOffset)
+	wantEntries(t, c)
+	c.Observe(0, 0)
+	c.Observe(3, 10)
+	c.Observe(3, 5)
+	c.SetFloating(3)
+	c.Observe(3, 5)
+	wantEntries(t, c, [2]int64{0, 0}, [2]int64{3, 10})
+}
+
+func TestNeedsFlushIgnoresEpochsWithoutRecords(t *testing.T) {
+	c := cacheOf()
+	c.Clear()
+	if c.NeedsFlush(11) {
+		t.Error("an unchanged history needs a flush")
+	}
+	c.Assign(1, 10)
+	if c.NeedsFlush(10) || !c.NeedsFlush(11) {
+		t.Error("the history must need a flush exactly if the epoch has a record")
+	}
+}
+
+func TestFlushTogetherSyncsOnceAndRenamesNothingAfterAFailure(t *testing.T) {
+	// FlushTogether takes no file lock, so the first round has no failure.
+	for _, failing := range []faultfs.Kind{faultfs.Lock, faultfs.Write, faultfs.SyncVolume, faultfs.Rename} {
+		fsys := faultfs.New(memfs.New())
+		disk := must.Get(vfs.OpenDisk(fsys, "/"))(t)
+		all := map[*Cache]kafka.Offset{}
+		for logEndOffset := range kafka.Offset(3) {
+			c := New(fsys, fmt.Sprint("/", logEndOffset))
+			c.Assign(1, 0)
+			all[c] = logEndOffset
+		}
+		fault := fsys.FailNth(1, os.ErrPermission, failing)
+		err := FlushTogether(disk, all)
+		failed := fault.Hits() > 0
+		if errors.Is(err, os.ErrPermission) != failed {
+			t.Errorf("failure of %v: got %v", failing, err)
+		}
+		for c, logEndOffset := range all {
+			hasRecords := logEndOffset > 0
+			saved := must.Get(Open(fsys, c.path))(t).Entries()
+			wantSaved := hasRecords && !failed
+			wantDirty := hasRecords && failed
+			if dirty := c.NeedsFlush(logEndOffset); (len(saved) > 0) != wantSaved || dirty != wantDirty {
+				t.Errorf("failure of %v: %s has %v, NeedsFlush = %t", failing, c.path, saved, dirty)
+			}
+		}
+		if !failed {
+			must.OK(t, FlushTogether(disk, all))
+			if n := fsys.Count(faultfs.SyncVolume, faultfs.Sync); n != 1 {
+				t.Errorf("got %d syncs, want 1", n)
+			}
+		}
+	}
+}
+
+func TestBetweenReturnsTheEpochsThatHaveRecordsInTheRange(t *testing.T) {
+	history := []Entry{{1, 5}, {2, 10}, {3, 20}, {4, 20}, {5, 30}}
+	for _, test := range []struct {
+		start, end kafka.Offset
+		want       []Entry
+	}{
+		{0, 10, []Entry{{1, 0}}},
+		{10, 30, []Entry{{2, 10}, {4, 20}}},
+		{25, 31, []Entry{{4, 25}, {5, 30}}},
+	} {
+		if got := Between(history, test.start, test.end); !slices.Equal(got, test.want) {
+			t.Errorf("[%d, %d): got %v, want %v", test.start, test.end, got, test.want)
+		}
+	}
+}
