@@ -2,9 +2,12 @@ package cleaner
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"math"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -34,45 +37,52 @@ type node struct {
 	age time.Duration
 }
 
+// newNode returns a node whose Cleaner is not running. Only the topic "table" is compacted.
+func newNode(t *testing.T, dirs ...string) *node {
+	n := &node{t: t, fs: faultfs.New(memfs.New())}
+	n.settings.Store(&config.CleanerSettings{
+		LogCleanerEnable:              true,
+		LogCleanerThreads:             2,
+		LogCleanerDedupeBufferSize:    1 << 20,
+		LogCleanerIOBufferLoadFactor:  0.9,
+		LogCleanerIOMaxBytesPerSecond: math.MaxFloat64,
+		LogCleanerBackoff:             time.Second,
+	})
+	shared := config.Topic{
+		SegmentBytes:         1 << 20,
+		SegmentMs:            math.MaxInt32,
+		SegmentIndexBytes:    1 << 20,
+		FlushMessages:        math.MaxInt64,
+		FlushMs:              math.MaxInt64,
+		MaxCompactionLagMs:   500,
+		TimestampBeforeMaxMs: math.MaxInt64,
+	}
+	logs, err := storage.Open(t.Context(), storage.Options{
+		FS:   n.fs,
+		Dirs: dirs,
+		ConfigFor: func(topic string) *config.Topic {
+			c := shared
+			c.Cleanup.Compact = topic == "table"
+			return &c
+		},
+	})
+	must.OK(n.t, err)
+	n.Cleaner = New(Options{
+		Logs:   logs,
+		Config: n.settings.Load,
+		InSync: func(kafka.TopicPartition) bool { return !n.lagging.Load() },
+		Logger: slog.New(slog.DiscardHandler),
+	})
+	t.Cleanup(func() { must.OK(t, logs.Close(context.Background(), 1)) })
+	return n
+}
+
 func withNode(t *testing.T, test func(*node)) {
 	bubble.Test(t, func(t *testing.T) {
-		n := &node{t: t, fs: faultfs.New(memfs.New())}
-		n.settings.Store(&config.CleanerSettings{
-			LogCleanerEnable:              true,
-			LogCleanerThreads:             2,
-			LogCleanerDedupeBufferSize:    1 << 20,
-			LogCleanerIOBufferLoadFactor:  0.9,
-			LogCleanerIOMaxBytesPerSecond: math.MaxFloat64,
-			LogCleanerBackoff:             time.Second,
-		})
-		topic := &config.Topic{
-			SegmentBytes:         1 << 20,
-			SegmentMs:            math.MaxInt32,
-			SegmentIndexBytes:    1 << 20,
-			FlushMessages:        math.MaxInt64,
-			FlushMs:              math.MaxInt64,
-			Cleanup:              config.Cleanup{Compact: true},
-			MaxCompactionLagMs:   500,
-			TimestampBeforeMaxMs: math.MaxInt64,
-		}
-		logs, err := storage.Open(t.Context(), storage.Options{
-			FS:        n.fs,
-			Dirs:      []string{"/data"},
-			ConfigFor: func(string) *config.Topic { return topic },
-		})
-		must.OK(n.t, err)
-		n.Cleaner = New(Options{
-			Logs:   logs,
-			Config: n.settings.Load,
-			InSync: func(kafka.TopicPartition) bool { return !n.lagging.Load() },
-			Logger: slog.New(slog.DiscardHandler),
-		})
+		n := newNode(t, "/data")
 		ended := make(chan error)
 		go func() { ended <- n.Run(t.Context()) }()
-		t.Cleanup(func() {
-			must.OK(n.t, <-ended)
-			must.OK(n.t, logs.Close(context.Background(), 1))
-		})
+		t.Cleanup(func() { must.OK(t, <-ended) })
 		n.advance(0)
 		test(n)
 	})
@@ -198,6 +208,9 @@ func TestUncleanableLogDoesNotBlockOtherLogs(t *testing.T) {
 		if s := n.Stats(); s.UncleanableBytes["/data"] != a.Size() || full.Hits() != 1 || a.IsDiskFull() {
 			n.t.Errorf("%+v after %d attempts", s, full.Hits())
 		}
+		if got := n.Stats().UncleanablePartitions["/data"]; got != 1 {
+			n.t.Errorf("got %d uncleanable partitions, want 1", got)
+		}
 		full.Remove()
 		n.advance(transientBackoff)
 		n.want(a, "clean", 5)
@@ -210,6 +223,9 @@ func TestDisabledCleanerReportsPaused(t *testing.T) {
 		l := n.write(0, 5, nil)
 		n.advance(time.Minute)
 		n.want(l, "paused", 10)
+		if backlog := must.Get(l.Backlog())(n.t); !backlog.RollDue {
+			n.t.Errorf("the active segment was rolled: %+v", backlog)
+		}
 	})
 }
 
@@ -231,5 +247,109 @@ func TestRecordsWithOldTimestampsDoNotCauseRepeatedCompaction(t *testing.T) {
 		}
 		n.advance(500 * time.Millisecond)
 		n.want(l, "clean", 5)
+	})
+}
+
+// wantDue scans the logs and checks which of them need cleaning.
+func (n *node) wantDue(want ...*storage.Log) {
+	n.t.Helper()
+	if got := n.scan(); !slices.EqualFunc(got, want, func(c candidate, l *storage.Log) bool { return c.log == l }) {
+		n.t.Fatalf("got the due logs %v, want %v", got, want)
+	}
+}
+
+func TestOnlyDueLogsThatAreNotMovingAreCleaned(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		n := newNode(t, "/a", "/b")
+		l := n.write(10, 5, []byte("v"))
+		var moving *storage.Log
+		for p := range int32(10) {
+			plain := kafka.TopicPartition{Topic: "plain", Partition: p}
+			must.Get(n.options.Logs.Create(plain, kafka.NewUUID(), kafka.UUID{}))(t)
+			moving = n.write(p, 1, nil)
+			must.OK(t, moving.Roll())
+			other := map[string]string{"/a": "/b", "/b": "/a"}[moving.LogDir()]
+			must.Get(n.options.Logs.Move(moving.TopicPartition(), other))(t)
+		}
+		n.advance(500 * time.Millisecond)
+		n.wantDue()
+		for _, l := range []*storage.Log{l, moving} {
+			if err := n.clean(t.Context(), l); !errors.Is(err, storage.ErrCleaningAborted) {
+				t.Errorf("%v: got %v, want ErrCleaningAborted", l, err)
+			}
+		}
+		n.want(moving, "paused", 2)
+
+		n.advance(200 * time.Millisecond)
+		n.wantDue(l)
+		if got := n.Stats().ScanStats; got != (ScanStats{1, 200 * time.Millisecond}) {
+			t.Errorf("got %+v, want a dirty ratio of 1 and a delay of 200 ms", got)
+		}
+		size := l.Size()
+		n.write(10, 5, []byte("v"))
+		if s, ok := n.Status(l); !ok || s.State != "due" || s.DirtyBytes != size || s.WaitingBytes != size {
+			t.Errorf("got %+v, %t, want %d dirty and waiting bytes", s, ok, size)
+		}
+	})
+}
+
+func TestCleaningIsReportedInMetricsAndInTheLog(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		n := newNode(t, "/data")
+		var output strings.Builder
+		n.options.Logger = slog.New(slog.NewTextHandler(&output, nil))
+		// Each of the two threads has memory for 50 keys.
+		n.set(func(s *config.CleanerSettings) { s.LogCleanerDedupeBufferSize = 2 * 50 * 16 })
+		n.age = time.Hour
+		l := n.write(0, 5, []byte("v"))
+		before := l.Size()
+		n.wantDue(l)
+		must.OK(t, n.clean(t.Context(), l))
+		want := Cleaning{BufferUtilization: 0.1, RecopyRatio: float64(l.Size()) / float64(before)}
+		if got := n.Stats().Last; got != want {
+			t.Errorf("got %+v, want %+v", got, want)
+		}
+		if got := output.String(); !strings.Contains(got, "bufferUtilization=10.0%") || strings.Contains(got, "WARN") {
+			t.Errorf("got the log output %s", got)
+		}
+		n.wantDue()
+		if len(n.backlogs) > 0 {
+			t.Error("a clean log still counts as falling behind")
+		}
+
+		n.write(0, 5, []byte("v"))
+		n.advance(500 * time.Millisecond) // The segment may be rolled again after exactly max.compaction.lag.ms.
+		n.wantDue(l)
+	})
+}
+
+func TestPermanentErrorDelaysTheNextCleaningForAnHour(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		n := newNode(t, "/data")
+		l := n.write(0, 5, nil)
+		n.finish(t.Context(), candidate{log: l}, errors.New("malformed batch"))
+		n.advance(time.Hour - time.Second)
+		n.wantDue()
+		n.advance(time.Second)
+		n.wantDue(l)
+	})
+}
+
+func TestReplicaCountsAsInSyncAfterTheWriteBackTime(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		n := newNode(t, "/data")
+		l := n.write(0, 5, nil)
+		n.lagging.Store(true)
+		n.checkInSync(l)
+		n.lagging.Store(false)
+		for _, step := range []time.Duration{writeBackTime - time.Nanosecond, time.Nanosecond} {
+			if n.checkInSync(l) {
+				t.Error("the replica counts as in sync too early")
+			}
+			n.advance(step)
+		}
+		if !n.checkInSync(l) {
+			t.Error("the replica does not count as in sync")
+		}
 	})
 }
