@@ -400,7 +400,7 @@ func TestBatchWithAPredecessorMustFollowAKnownBatch(t *testing.T) {
 	}
 }
 
-func TestOnlyANewEpochReplacesAPendingVerification(t *testing.T) {
+func TestOnlyAHigherEpochReplacesAPendingVerification(t *testing.T) {
 	first := Verification{ProducerID: 1, ProducerEpoch: 1, BaseSequence: 3}
 	for name, test := range map[string]struct {
 		second Verification

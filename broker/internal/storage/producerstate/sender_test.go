@@ -102,7 +102,7 @@ func TestConnectionKeepsItsExactOpeningTime(t *testing.T) {
 	}
 }
 
-func TestSenderAdmitsANewConnectionOnlyAfterTheFirstRejection(t *testing.T) {
+func TestSenderAdmitsAConnectionOpenedAfterTheFirstRejection(t *testing.T) {
 	var s Sender
 	for i, want := range []bool{false, false, true} {
 		// The first connection is rejected at the time 100, and the second one at 200.

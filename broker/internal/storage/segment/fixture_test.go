@@ -26,7 +26,7 @@ const (
 	batchSize = 100
 )
 
-// fixtureLimits gives an index entry to every second batch of batchSize bytes.
+// With fixtureLimits, the indexes have an entry for every second batch of batchSize bytes.
 var fixtureLimits = Limits{SegmentBytes: 1 << 30, SegmentMs: 1000, IndexBytes: 1 << 20, IndexInterval: batchSize}
 
 var errInjected = errors.New("injected failure")
