@@ -42,8 +42,8 @@ type probe struct {
 	// content is the result of comparing the batches before common.
 	content content
 	aborted []mirrortag.Transaction
-	// mayLackAborts is true if the source may have aborted a locally committed transaction that is not in aborted.
-	mayLackAborts bool
+	// maySpan is true unless it is proven that no locally committed transaction spans common.
+	maySpan bool
 	// undecided, revived and lacksStart are as in mirrortag.PartitionDifference.
 	undecided, revived kafka.Offset
 	lacksStart         bool
@@ -364,39 +364,26 @@ func (l leader) findAborted(ctx context.Context, probes []*probe) {
 					}
 				}
 			})
-		l.verifyAborted(ctx, chunk)
+		l.ruleOutSpanning(ctx, chunk)
 	}
 }
 
-// verifyAborted sets mayLackAborts unless the logs prove that it is false. Compaction makes the source forget an
-// aborted transaction, and the settings do not show whether the source was compacted in the past.
+// ruleOutSpanning sets maySpan. It only saves work: it spares most partitions the search of checkLocalTransactions.
 //
-// A failover aborts all open transactions, and writes their markers before any other batch of its leader epoch. If the
-// local log has failed over at common, it has therefore committed no transaction that spans common. If the source has,
-// verifyAborted reads its markers one by one. None may be missing, and aborted must list them all.
-func (l leader) verifyAborted(ctx context.Context, probes []*probe) {
-	next := map[*probe]kafka.Offset{}
+// A failover aborts all open transactions, and writes their markers before any other batch of its leader epoch. No
+// committed transaction spans common if the local log has failed over there. No transaction at all does if the source
+// has failed over there, and has an ordinary batch at that offset. If the source ends at common, findAborted has seen
+// its open transactions.
+func (l leader) ruleOutSpanning(ctx context.Context, probes []*probe) {
 	for _, p := range probes {
-		if epoch, _ := p.log.EpochForOffset(p.common); !p.beginsFailover(epoch) {
-			next[p] = p.common
-		}
+		epoch, _ := p.log.EpochForOffset(p.common)
+		p.maySpan = !p.beginsFailover(epoch) && p.common < p.sourceEnd
 	}
-	isOpen := func(p *probe) bool {
-		offset, ok := next[p]
-		return ok && offset < p.sourceEnd
-	}
-	for open := selectProbes(probes, isOpen); len(open) > 0; open = selectProbes(open, isOpen) {
-		l.read(ctx, open, replica.ReadUncommitted,
-			func(p *probe) (kafka.Offset, int) { return next[p], record.HeaderSize },
-			func(p *probe, got *kmsg.FetchResponseTopicPartition) {
-				header := record.Batch(got.RecordBatches)
-				p.mayLackAborts = !p.isAccountedFor(header, next[p])
-				next[p]++
-				if p.mayLackAborts || !header.IsControl() {
-					delete(next, p)
-				}
-			})
-	}
+	l.read(ctx, selectProbes(probes, func(p *probe) bool { return p.maySpan && len(p.aborted) == 0 }),
+		replica.ReadUncommitted, func(p *probe) (kafka.Offset, int) { return p.common, record.HeaderSize },
+		func(p *probe, got *kmsg.FetchResponseTopicPartition) {
+			p.maySpan = !p.isFailoverWithoutAborts(got.RecordBatches)
+		})
 }
 
 // beginsFailover reports whether a batch at common with the given leader epoch was written after a failover or a
@@ -406,34 +393,33 @@ func (p *probe) beginsFailover(epoch kafka.LeaderEpoch) bool {
 	return ok && epoch-before >= kafka.RestoreEpochGap/2
 }
 
-// isAccountedFor reports whether the source's batch for an offset is one that verifyAborted expects.
-func (p *probe) isAccountedFor(header record.Batch, offset kafka.Offset) bool {
-	if header.BaseOffset() != offset || header.Count() == 0 || !p.beginsFailover(header.LeaderEpoch()) {
-		return false
-	}
-	return !header.IsControl() || p.isAbortedInSource(int64(header.ProducerID()))
+// isFailoverWithoutAborts reports whether the source's first batch at or after common shows a failover at that offset
+// that has found no open transaction. A hole or an empty batch may have held a marker.
+func (p *probe) isFailoverWithoutAborts(header record.Batch) bool {
+	hasRecords := !header.IsControl() && header.Count() > 0
+	return hasRecords && header.BaseOffset() == p.common && p.beginsFailover(header.LeaderEpoch())
 }
 
-func (p *probe) isAbortedInSource(producerID int64) bool {
-	return slices.ContainsFunc(p.aborted, func(t mirrortag.Transaction) bool { return t.ProducerID == producerID })
-}
-
-// checkLocalTransactions looks at the local transactions that span common, and that findAborted has not listed. It sets
-// revived for the aborted ones. It raises undecided for the others if the source may have forgotten their aborts.
+// checkLocalTransactions looks at the local transactions that span common. It sets revived for the aborted ones that
+// findAborted has not listed, and raises undecided for the others.
+//
+// Only the local log can tell where these transactions begin. Compaction makes the source forget aborted transactions
+// or their first records, and its settings do not show whether it was compacted in the past.
 func (p *probe) checkLocalTransactions(ctx context.Context) error {
 	data, err := awaitLocal(ctx, p.replica, p.common-1, record.HeaderSize)
 	if err != nil {
 		return fmt.Errorf("cannot read the local offset %d: %w", p.common-1, err)
 	}
 	for _, local := range data.AbortedTransactions {
-		if !p.isAbortedInSource(local.ProducerID) {
+		isSame := func(t mirrortag.Transaction) bool { return t.ProducerID == local.ProducerID }
+		if !slices.ContainsFunc(p.aborted, isSame) {
 			p.revived = max(p.revived, p.common-max(kafka.Offset(local.FirstOffset), p.start))
 		}
 	}
-	if !p.mayLackAborts {
+	if !p.maySpan {
 		return nil
 	}
-	stable, err := p.log.StableOffsetAt(p.common)
+	stable, err := p.replica.StableOffsetAt(ctx, p.common)
 	p.undecided = max(p.undecided, p.common-max(stable, p.start))
 	return err
 }

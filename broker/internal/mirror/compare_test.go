@@ -12,7 +12,6 @@ import (
 
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
@@ -126,32 +125,26 @@ func TestTransactionsCanSpanOnlyACutBetweenSharedAndOwnRecords(t *testing.T) {
 	}
 }
 
-func TestOnlyTheListedMarkersOfAFailoverProveThatNoAbortIsForgotten(t *testing.T) {
+func TestOnlyRecordsRightAfterAFailoverProveThatNoTransactionWasOpen(t *testing.T) {
 	const failover = 3 + kafka.RestoreEpochGap
 	p := newProbe(newTask(t, nil, 2, 3, 4).replica, route{}, 3)
 	p.common = 2
-	p.aborted = []mirrortag.Transaction{{ProducerID: 7}}
-	marker := func(offset kafka.Offset, producer kafka.ProducerID) record.Batch {
-		b := record.NewEndTxnBatch(record.EndTxnMarker{}, 0, producer, 0)
-		b.SetBaseOffset(offset)
-		b.SetLeaderEpoch(failover)
-		return b
-	}
+	marker := record.NewEndTxnBatch(record.EndTxnMarker{}, 0, 7, 0)
+	marker.SetBaseOffset(2)
+	marker.SetLeaderEpoch(failover)
 	emptied := batchAt(2, failover, "x")
 	clear(emptied[record.HeaderSize-4:]) // The header ends with the number of records.
 	for name, test := range map[string]struct {
 		header record.Batch
 		want   bool
 	}{
-		"listed marker":           {marker(2, 7), true},
-		"marker without an entry": {marker(2, 8), false},
-		"marker after a hole":     {marker(3, 7), false},
-		"records":                 {batchAt(2, failover, "x"), true},
-		"records after a hole":    {batchAt(3, failover, "x"), false},
-		"empty batch":             {emptied, false},
-		"ordinary election":       {batchAt(2, 5, "x"), false},
+		"records":              {batchAt(2, failover, "x"), true},
+		"marker":               {marker, false},
+		"records after a hole": {batchAt(3, failover, "x"), false},
+		"empty batch":          {emptied, false},
+		"ordinary election":    {batchAt(2, 5, "x"), false},
 	} {
-		if got := p.isAccountedFor(test.header[:record.HeaderSize], 2); got != test.want {
+		if got := p.isFailoverWithoutAborts(test.header[:record.HeaderSize]); got != test.want {
 			t.Errorf("%s: got %t", name, got)
 		}
 	}

@@ -820,6 +820,29 @@ func TestFailbackSavesACommitWhoseAbortTheSourceHasCompacted(t *testing.T) {
 	}
 }
 
+// A copy of a compacted log cannot see where a leader epoch began.
+func TestFailbackToACopyOfACompactedLogSavesWhatThatLogNeverHad(t *testing.T) {
+	t.Parallel()
+	old, third := startSite(t, 1), startSite(t, 1)
+	active := startSite(t, 1, "log.cleaner.backoff.ms=10")
+	old.CreateTopic("a", 1, "segment.ms=1", "min.cleanable.dirty.ratio=0")
+	old.put("first", "x")
+	active.mirror(old)
+	active.awaitEnd("a", 1)
+	active.failover()
+	old.put("late", "late")
+	for _, value := range []string{"1", "2", "3"} {
+		active.put("k", value)
+	}
+	active.put("last", "y")
+	active.set("cleanup.policy", "compact")
+	must.Eventually(t, "compaction", func() bool { return active.Records("a", 2)[1].Offset == 3 })
+	third.mirror(active)
+	third.awaitEnd("a", 5)
+	third.failover()
+	old.follow(third, "late")
+}
+
 func TestGroupReadsATransactionThatAnUndoneFailoverHadAborted(t *testing.T) {
 	source, standby := startPair(t)
 	commitAfterFailover(source, standby)

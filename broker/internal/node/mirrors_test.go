@@ -206,6 +206,38 @@ func TestFailbackSavesACommitThatOnlyASlowStoreCanRefute(t *testing.T) {
 	newTestMirror(east, west).failback(false, 1)
 }
 
+func TestPastStableOffsetIsKnownOnDiskAndInTheStore(t *testing.T) {
+	t.Parallel()
+	n := startTieredNode(t, memstore.New())
+	n.createTopic("orders", 1, nil)
+	must.OK(t, n.alterTopic("orders", "remote.storage.enable", "true"))
+	log, producer := n.firstLog("orders"), n.client(kgo.TransactionalID("t"))
+	// Each step gets its own segment. The transaction has the offsets 1 to 3.
+	for _, step := range []func(){
+		func() { n.produce("orders", 0, 1) },
+		func() { transact(t, producer, "orders", "paid", 1) },
+		func() { n.produce("orders", 1, 1) },
+		func() { endTransaction(t, producer, kgo.TryCommit) },
+		func() { n.produce("orders", 2, 1) },
+	} {
+		end := log.LogEndOffset()
+		step()
+		must.Eventually(t, "the batch is appended", func() bool { return log.LogEndOffset() > end })
+		must.OK(t, log.Roll())
+	}
+	r := must.Get(n.broker.replicas.Replica(log.TopicPartition()))(t)
+	check := func() {
+		for end, want := range []kafka.Offset{0, 1, 1, 1, 4, 5} {
+			if got := must.Get(r.StableOffsetAt(t.Context(), kafka.Offset(end)))(t); got != want {
+				t.Errorf("got %d at offset %d, want %d; offloaded: %t", got, end, want, log.HasOffloaded())
+			}
+		}
+	}
+	check()
+	n.offloadOrders()
+	check()
+}
+
 func TestCycleWithARecopyKeepsGroupsAndOffersNoDuplicates(t *testing.T) {
 	t.Parallel()
 	east, west := startTieredNode(t, memstore.New()), startTieredNode(t, memstore.New())

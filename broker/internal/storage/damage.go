@@ -141,14 +141,15 @@ func newDamagedLog(d *logDir, tp kafka.TopicPartition, path string, c *config.To
 	l.damage = damage
 	l.closed.Store(true)
 	l.epochs = leaderepoch.New(d.disk, filepath.Join(path, leaderepoch.File))
-	ld := &loader{log: l, env: d.env, known: k}
+	listing, _, listErr := listPartitionDir(d.env, path)
+	ld := &loader{log: l, env: d.env, known: k, listing: listing, logger: d.env.logger.With("partition", l.name)}
 	if err := ld.loadTopicID(); err != nil {
-		d.env.logger.Warn("Cannot read the topic ID of a damaged log", "partition", l.name, "error", err)
+		ld.logger.Warn("Cannot read the topic ID of a damaged log", "error", err)
 	}
 	list := []*segment.Segment{segment.New(l.path, max(k.logStart, 0), d.env.nowMs())}
-	if f, _, err := listPartitionDir(d.env, path); err == nil && len(f.segments) > 0 {
+	if listErr == nil && len(listing.segments) > 0 {
 		list = list[:0]
-		for _, s := range f.segments {
+		for _, s := range listing.segments {
 			list = append(list, segment.Open(l.path, s.base, s.size, s.base, d.env.nowMs()))
 		}
 	}

@@ -44,6 +44,8 @@ type Log struct {
 	cleaned atomic.Int64
 
 	holds holds
+	// pastStable is guarded by mu.
+	pastStable pastStable
 	// segments is the list of segments in offset order. It is never empty and is updated by copy-on-write.
 	segments atomicptr.Of[[]*segment.Segment]
 	// truncations is incremented at the start and at the end of each truncation. It is odd while a truncation is

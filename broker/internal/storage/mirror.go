@@ -32,20 +32,37 @@ func (l *Log) MayBeCompactedFrom(offset kafka.Offset) bool {
 	return isCleanable || offset < kafka.Offset(l.cleaned.Load())
 }
 
-// StableOffsetAt returns the last stable offset that the log had when it ended at a batch boundary. It returns the log
-// start offset if the log has offloaded records, because a transaction may have begun in them.
+// pastStable is a result of StableOffsetAt.
+type pastStable struct {
+	generation  Generation
+	end, stable kafka.Offset
+}
+
+// StableOffsetAt returns the last stable offset that the log had when it ended at a batch boundary. It returns
+// ErrOffloaded if that is below the local log start offset.
+//
+// It reads up to a whole segment. It remembers its last result, so that a caller that times out with many logs gets
+// further in its next attempt.
 func (l *Log) StableOffsetAt(end kafka.Offset) (kafka.Offset, error) {
-	if l.HasOffloaded() {
-		return l.LogStartOffset(), nil
+	result := pastStable{generation: l.Generation(), end: end}
+	l.mu.Lock()
+	last := l.pastStable
+	l.mu.Unlock()
+	if last.generation == result.generation && last.end == end {
+		return last.stable, nil
 	}
 	state, err := l.producerStateAt(end)
+	if l.HasOffloaded() && end < l.LocalLogStartOffset() {
+		err = ErrOffloaded // The check comes second, because the records can leave the disk at any time.
+	}
 	if err != nil {
 		return 0, err
 	}
-	for _, p := range state.OpenTransactions() {
-		end = min(end, p.CurrentTxnFirstOffset)
-	}
-	return end, nil
+	result.stable = state.FirstOpenOffset(end)
+	l.mu.Lock()
+	l.pastStable = result
+	l.mu.Unlock()
+	return result.stable, nil
 }
 
 // AbortTransactions appends an abort marker with the given Unix time for each open transaction that matches.

@@ -14,6 +14,7 @@ import (
 	"moldau.dev/moldau/broker/internal/remote/tiering/remoteread"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
@@ -121,6 +122,30 @@ func (m *Manager) FindLargest(ctx context.Context, r *replica.Replica, atLeast i
 		slices.Reverse(candidates)
 		return slices.Compact(candidates)
 	})
+}
+
+// StableOffsetAt implements replica.Tier. It returns the last stable offset at the end of the previous remote segment,
+// so that it downloads only a producer snapshot, and no records.
+func (m *Manager) StableOffsetAt(ctx context.Context, r *replica.Replica, end kafka.Offset) (kafka.Offset, error) {
+	p := m.partitionOf(r)
+	if err := p.currentTerm().sync(ctx); err != nil {
+		return 0, p.clientError(err)
+	}
+	log := p.remoteLog()
+	pieces := log.View.Between(log.Start, end+1)
+	if len(pieces) < 2 {
+		return log.Start, nil
+	}
+	previous := pieces[len(pieces)-2]
+	snapshot, err := p.producersAt(ctx, log.View, previous.Segment, previous.To)
+	if err != nil {
+		return 0, p.clientError(err)
+	}
+	state, err := producerstate.FromSnapshot(r.TopicPartition(), nil, snapshot, 0)
+	if err != nil {
+		return 0, err
+	}
+	return state.FirstOpenOffset(previous.To), nil
 }
 
 // search returns the first offloaded record whose timestamp is at least a candidate. It tries the candidates in order.

@@ -50,3 +50,11 @@ func (m *Manager) LastCommits() (all []Commit) {
 	}
 	return all
 }
+
+// FirstOpenOffset returns the first offset of the oldest open transaction, or limit if that is lower or there is none.
+func (m *Manager) FirstOpenOffset(limit kafka.Offset) kafka.Offset {
+	for _, p := range m.OpenTransactions() {
+		limit = min(limit, p.CurrentTxnFirstOffset)
+	}
+	return limit
+}
