@@ -3,12 +3,14 @@ package storage
 import (
 	"errors"
 	"math"
+	"slices"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -209,4 +211,61 @@ func TestFollowerAppendStopsAtRelativeOffsetOverflow(t *testing.T) {
 	if n := len(l.Segments()); n != 2 {
 		t.Errorf("got %d segments, want 2", n)
 	}
+}
+
+func TestFollowerAppendsTheValidPrefixOfAFetch(t *testing.T) {
+	t.Parallel()
+	corrupt := fetched(4, 1)
+	corrupt[len(corrupt)-1]++
+	// The log ends at offset 2, and each batch has two records.
+	for name, test := range map[string]struct {
+		batches []record.Batch
+		end     kafka.Offset
+		err     error
+	}{
+		"consecutive batches":   {[]record.Batch{fetched(2, 1), fetched(4, 2)}, 6, nil},
+		"partial batch":         {[]record.Batch{fetched(2, 1), fetched(4, 1)[:70]}, 4, nil},
+		"newer epoch":           {[]record.Batch{fetched(2, 2), fetched(4, 3), fetched(6, 2)}, 4, nil},
+		"largest offset range":  {[]record.Batch{fetched(2, 1), fetched(math.MaxInt32+1, 1)}, math.MaxInt32 + 3, nil},
+		"offset range exceeded": {[]record.Batch{fetched(2, 1), fetched(math.MaxInt32+2, 1)}, 4, nil},
+		"overlap with the log":  {[]record.Batch{fetched(1, 1)}, 2, kerr.OffsetOutOfRange},
+		"overlapping batches":   {[]record.Batch{fetched(2, 1), fetched(3, 1)}, 2, kerr.OffsetOutOfRange},
+		"corrupt batch":         {[]record.Batch{fetched(2, 1), corrupt}, 2, kerr.CorruptMessage},
+		"no batch":              {nil, 2, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			fx := newLogFixture(t).fill(2)
+			info, err := fx.AppendAsFollower(slices.Concat(test.batches...), 2)
+			wantError(t, err, test.err)
+			wantRange(t, fx.Log, 0, test.end)
+			want := offsetList{2, test.end - 1}
+			if test.end == 2 {
+				want = offsetList{-1, -1}
+			}
+			wantEqual(t, "the appended offsets", offsetList{info.FirstOffset, info.LastOffset}, want)
+		})
+	}
+}
+
+func TestBatchMustFitInASegment(t *testing.T) {
+	t.Parallel()
+	fx := newLogFixture(t, func(c *config.Topic) { c.SegmentBytes = int(batchBytes) })
+	mustAppend(t, fx.Log, newBatch(1, 10, 0))
+	wantError(t, errorOf(fx.AppendAsLeader(newBatch(1, 11, 0), 1, clientAppend)), kerr.RecordListTooLarge)
+}
+
+func TestLastStableOffsetWaitsForTheReplicationOfTheMarker(t *testing.T) {
+	t.Parallel()
+	fx := newLogFixture(t).fill(1)
+	mustAppend(t, fx.Log, producerBatch(7, 0, true))
+	commitAll(fx.Log)
+	wantEqual(t, "with an open transaction", fx.LastStableOffset(), 1)
+	mustAbort(t, fx.Log, 7)
+	wantEqual(t, "with an unreplicated marker", fx.LastStableOffset(), 1)
+	fx.restart()
+	wantEqual(t, "after a restart", fx.LastStableOffset(), 1)
+	commitAll(fx.Log)
+	wantEqual(t, "with a replicated marker", fx.LastStableOffset(), 3)
+	must.OK(t, fx.TruncateTo(2))
+	wantEqual(t, "after a truncation of the marker", fx.fill(2).LastStableOffset(), 1)
 }

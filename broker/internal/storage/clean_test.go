@@ -18,6 +18,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"moldau.dev/moldau/broker/internal/storage/checkpoint"
 	"moldau.dev/moldau/broker/internal/storage/compaction"
 	"moldau.dev/moldau/broker/internal/storage/segment"
 	"moldau.dev/moldau/internal/base/must"
@@ -691,4 +692,86 @@ func TestMaxTimestampOffsetIgnoresEmptyBatches(t *testing.T) {
 		}
 	}
 	fx.close()
+}
+
+func TestBacklogRespectsTheCompactionLags(t *testing.T) {
+	t.Parallel()
+	// The segments have the timestamps 0 and 1000, 2000 and 3000, and 4000. The time is 5000.
+	for _, test := range []struct {
+		minLagMs, maxLagMs int64
+		end                kafka.Offset
+		delayMs            int64
+		isRollDue          bool
+	}{
+		{0, math.MaxInt64, 4, 0, false},
+		{2500, math.MaxInt64, 2, 0, false},
+		{4500, math.MaxInt64, 0, 0, false},
+		{0, 900, 4, 4100, true},
+	} {
+		fx := newLogFixture(t, withCompaction, func(c *config.Topic) {
+			c.MinCompactionLagMs = test.minLagMs
+			c.MaxCompactionLagMs = test.maxLagMs
+		}).fill(2, 2, 1)
+		fx.clock.t = time.UnixMilli(5000)
+		for range 2 {
+			b := must.Get(fx.Backlog())(t)
+			got := []any{b.FirstUncleanableOffset, b.DelayMs, b.RollDue}
+			wantEqual(t, fmt.Sprint(test), got, []any{test.end, test.delayMs, test.isRollDue})
+			fx.restart()
+		}
+		fx.fail(faultfs.Open, "*0.*", syscall.EIO)
+		_, err := fx.Backlog()
+		wantEqual(t, "timestamps are read", err != nil, test.minLagMs > 0 || test.maxLagMs < math.MaxInt64)
+	}
+}
+
+func TestCompactionReportsWhatItReadsAndWrites(t *testing.T) {
+	t.Parallel()
+	fx := newCompactionFixture(t)
+	for _, keys := range []string{"ab", "c", "ab"} {
+		fx.put(0, keys)
+	}
+	fx.roll()
+	commitAll(fx.l)
+	before := fx.l.Size()
+	var throttled, calls int
+	o := CleanOptions{Memory: make([]byte, 1000), LoadFactor: 0.9, BufferSize: len(fx.all[0])}
+	o.Throttle = func(size int) {
+		throttled += size
+		calls++
+	}
+	got := must.Get(fx.l.Clean(t.Context(), o))(t)
+	got.BufferUsed = 0
+	wantEqual(t, "the statistics", got,
+		CleanStats{End: 5, BytesRead: before, BytesKept: fx.l.Size(), RecordsRead: 5, RecordsKept: 3})
+	// The pass reads each batch twice. The last write follows the last call.
+	if throttled <= 2*int(before) || calls < 4 {
+		t.Errorf("%d calls have throttled %d bytes for a log of %d bytes", calls, throttled, before)
+	}
+	// Recovery must not need the removed records.
+	recoveryPoints := must.Get(checkpoint.ReadOffsets(fx.mem, "/data/"+checkpoint.RecoveryPointFile))(t)
+	wantEqual(t, "the recovery point", recoveryPoints[testPartition], 5)
+	wantEqual(t, "the next pass", must.Get(fx.l.Clean(t.Context(), o))(t), CleanStats{From: 5, End: 5})
+	fx.checkNoLeftovers()
+}
+
+func TestCompactionKeepsTheOffsetsAndAbortedTransactionsOfEachSegment(t *testing.T) {
+	t.Parallel()
+	fx := newCompactionFixture(t)
+	changeConfig(fx.l, func(c *config.Topic) { c.SegmentBytes = 400 })
+	fx.put(2, "a")
+	fx.put(2, "b")
+	fx.endTxn(2, false)
+	fx.put(0, "c")
+	fx.roll()
+	fx.put(0, "cdefghijklmnopq")
+	fx.roll()
+	commitAll(fx.l)
+	aborted := must.Get(fx.l.abortedTxns(0, math.MaxInt64))(t)
+	must.OK(t, fx.clean(1000, nil))
+	wantEqual(t, "the end of the first segment", fx.l.Segments()[0].NextOffset, 4)
+	wantEqual(t, "aborted transactions", must.Get(fx.l.abortedTxns(0, math.MaxInt64))(t), aborted)
+	wantEqual(t, "the producer snapshots", fx.l.producers.SnapshotOffsets(), offsetList{19})
+	fx.check()
+	fx.checkNoLeftovers()
 }

@@ -5,10 +5,15 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
+	"moldau.dev/moldau/broker/internal/storage/producerstate"
+	"moldau.dev/moldau/broker/internal/storage/segment"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -257,4 +262,76 @@ func TestCompactionThatKeepsDeletesKeepsTheStartOfAnAbortedTransaction(t *testin
 	if !slices.ContainsFunc(fx.read(), func(b record.Batch) bool { return b.BaseOffset() == 1 }) {
 		t.Error("the first batch of the transaction is gone")
 	}
+}
+
+func TestEachSegmentUsesTheTimeOfTheFileForTimestampsInTheFuture(t *testing.T) {
+	t.Parallel()
+	fx := newLogFixture(t).fill(2, 1, 0)
+	fx.clock.t = time.UnixMilli(1000)
+	written := must.Get(fx.mem.Stat(fx.file(2, segment.LogSuffix)))(t).ModTime().UnixMilli()
+	var got [][]int64
+	must.OK(t, fx.EachSegment(func(e SegmentExtent) {
+		got = append(got, []int64{int64(e.Start), int64(e.End), e.Size, e.TimestampMs, e.LocalTimestampMs})
+	}))
+	want := [][]int64{{0, 2, 2 * batchBytes, 1000, 1000}, {2, 3, batchBytes, 2000, written}, {3, 3, 0, 0, 0}}
+	wantEqual(t, "the segments", got, want)
+}
+
+func TestProducersAtReturnsTheSameStateFromAnyEarlierResult(t *testing.T) {
+	t.Parallel()
+	fx := newLogFixture(t, withTier)
+	for id := range kafka.ProducerID(6) {
+		mustAppend(t, fx.Log, producerBatch(id, 0, false))
+		if id%2 == 1 {
+			fx.fill(0, 0)
+		}
+	}
+	known := []ProducerSnapshot{{}, {Offset: 3}}
+	for offset := range kafka.Offset(7) {
+		known = append(known, must.Get(fx.ProducersAt(offset, ProducerSnapshot{}))(t))
+	}
+	check := func(from kafka.Offset, known ...ProducerSnapshot) {
+		t.Helper()
+		for offset := from; offset <= 6; offset++ {
+			for _, k := range known {
+				data := must.Get(fx.ProducersAt(offset, k))(t).Data
+				state := must.Get(producerstate.FromSnapshot(testPartition, nil, data, fx.m.env.nowMs()))(t)
+				wantEqual(t, fmt.Sprintf("producers at %d from %d", offset, k.Offset), state.Len(), int(offset))
+			}
+		}
+	}
+	must.OK(t, fx.Offload(t.Context(), 2))
+	check(2, known...)
+	must.OK(t, fx.mem.Remove(fx.file(4, segment.SnapshotSuffix)))
+	check(2, known...)
+	must.OK(t, fx.mem.Remove(fx.file(2, segment.SnapshotSuffix)))
+	check(2, known[2+2])
+
+	// Neither the nearest file nor an earlier result for the same offset requires a read of the records.
+	fx.m.env.handles.CloseAll()
+	fx.fail(faultfs.Open, "*.log", syscall.EIO)
+	must.Get(fx.ProducersAt(5, known[2+5]))(t)
+	must.Get(fx.ProducersAt(6, known[2+2]))(t)
+	fx.fail(faultfs.Open, "*.snapshot", syscall.EMFILE)
+	wantError(t, errorOf(fx.ProducersAt(6, ProducerSnapshot{})), syscall.EMFILE)
+}
+
+func TestRestartAfterLeavesNoHistoryIfItFails(t *testing.T) {
+	t.Parallel()
+	source := newLogFixture(t, withTier).fill(2, 2, 1)
+	must.OK(t, source.Offload(t.Context(), 4))
+	part := must.Get(source.offloadedPart())(t)
+	fx := newLogFixture(t, withTier).fill(1)
+	fault := fx.fail(faultfs.Create, "*.snapshot*", errNoSpace)
+	wantError(t, fx.RestartAfter(part, 1), kerr.KafkaStorageError)
+	wantRange(t, fx.Log, 0, 0)
+	wantEqual(t, "leader epochs", len(fx.Epochs()), 0)
+	fault.Remove()
+
+	must.OK(t, fx.RestartAfter(part, 1))
+	wantEqual(t, "leader epochs", fx.Epochs(), source.Epochs())
+	fx.crash(powerFailure)
+	wantRange(t, fx.Log, 0, 4)
+	must.OK(t, fx.RestartAfter(Offloaded{Start: 9, End: 9}, 1))
+	wantRange(t, fx.Log, 9, 9)
 }

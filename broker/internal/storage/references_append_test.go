@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 
@@ -45,4 +46,23 @@ func TestFollowerKeepsReferencesInSegmentsThatBeginWithOne(t *testing.T) {
 	if end := must.Get(fx.l.Backlog())(t).FirstUncleanableOffset; end != 1 {
 		t.Errorf("compaction would run up to offset %d", end)
 	}
+}
+
+func TestReferencesFillASegmentUpToTheSizeOfTheirRecords(t *testing.T) {
+	t.Parallel()
+	b := newBatch(1, 1000, 0)
+	fx := newLogFixture(t, func(c *config.Topic) { c.SegmentBytes = 2 * len(b) }).fill(1)
+	for range 3 {
+		must.Get(fx.AppendValidated(record.NewReference(b, record.ObjectID{}, 0), 1, clientAppend))(t)
+	}
+	fx.fill(0, 1)
+	wantSegments(t, fx.Log, 0, 1, 3, 4)
+	wantEqual(t, "the referenced bytes", must.Get(fx.References())(t).Bytes, 3*int64(len(b)))
+	for from, want := range []kafka.Offset{1, 1, 2, 3, 0} {
+		got, ok := fx.NextReferenced(kafka.Offset(from))
+		wantEqual(t, fmt.Sprint("from ", from), []any{got, ok}, []any{want, want > 0})
+	}
+	must.OK(t, fx.TruncateTo(2))
+	_, ok := fx.NextReferenced(2)
+	wantEqual(t, "a reference at the end", ok, false)
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -698,4 +699,124 @@ func TestZeroEntryAtTheStartOfATimeIndexIsNotDamage(t *testing.T) {
 	fx = fx.startOn(fx.mem)
 	fx.check()
 	fx.close()
+}
+
+// sourceOf returns a replica that responds to every request with the given batches.
+func sourceOf(batches ...record.Batch) Source {
+	return func(context.Context, kafka.Offset) ([]byte, error) { return slices.Concat(batches...), nil }
+}
+
+// damageBatch changes the last byte of a batch in the first segment. All batches must have the given size.
+func (fx *logFixture) damageBatch(index, size int) {
+	f := must.Get(fx.mem.OpenFile(fx.Segments()[0].Path, os.O_RDWR, 0))(fx.t)
+	must.Get(f.WriteAt([]byte{0xff}, int64((index+1)*size-1)))(fx.t)
+	must.OK(fx.t, errors.Join(f.Sync(), f.Close()))
+}
+
+func TestRepairAcceptsOnlyBatchesThatFillTheDamagedRange(t *testing.T) {
+	t.Parallel()
+	at := func(offset kafka.Offset, records, size int) record.Batch {
+		b := newBatch(records, size, 1000)
+		b.SetBaseOffset(offset)
+		b.SetLeaderEpoch(1)
+		return b
+	}
+	corrupt := fetched(2, 1)
+	corrupt[len(corrupt)-1]++
+	fx := newLogFixture(t)
+	fx.fetch(fetched(0, 1), fetched(2, 1), fetched(4, 1))
+	fx.damageBatch(1, len(corrupt))
+	must.OK(t, fx.Recheck(t.Context(), 0))
+	damaged := fx.DamagedSegments()[0]
+	for name, test := range map[string]struct {
+		source Source
+		want   error
+	}{
+		"the same batch":          {sourceOf(fetched(2, 1)), nil},
+		"a record at each offset": {sourceOf(at(2, 1, 5), at(3, 1, 5)), nil},
+		"a missing record":        {sourceOf(at(3, 1, 5)), ErrReplicasDiffer},
+		"a corrupt batch":         {sourceOf(corrupt), ErrNoCopy},
+		"an earlier start":        {sourceOf(fetched(1, 1)), ErrNoCopy},
+		"a later end":             {sourceOf(fetched(3, 1)), ErrNoCopy},
+		"another leader epoch":    {sourceOf(fetched(2, 2)), ErrNoCopy},
+	} {
+		if err := fx.CheckSources(t.Context(), damaged, []Source{test.source}); !errors.Is(err, test.want) {
+			t.Errorf("%s: got %v, want %v", name, err, test.want)
+		}
+	}
+	must.OK(t, fx.IncrementLogStartOffset(fx.SetHighWatermark(3)))
+	wantError(t, fx.CheckSources(t.Context(), damaged, []Source{sourceOf(at(2, 1, 5), at(3, 1, 5))}), ErrNoCopy)
+	wantError(t, fx.CheckSources(t.Context(), damaged, []Source{sourceOf(at(3, 1, 5))}), nil)
+	must.OK(t, fx.IncrementLogStartOffset(fx.SetHighWatermark(4)))
+	wantEqual(t, "unreadable ranges", len(fx.DamagedSegments()[0].Unreadable), 0)
+	must.OK(t, fx.RepairSegment(t.Context(), damaged, nil))
+	wantSegments(t, fx.Log, 0, 6)
+}
+
+func TestReplacementDividesTheRecordsIntoSegments(t *testing.T) {
+	t.Parallel()
+	const far = math.MaxInt32
+	size := len(fetched(0, 1))
+	for name, test := range map[string]struct {
+		segmentBytes  int
+		batches, want offsetList
+	}{
+		"two batches fit":         {2 * size, offsetList{0, 2, 4, 6, 8}, offsetList{0, 4, 8, 10}},
+		"no batch fits":           {size - 1, offsetList{0, 2}, offsetList{0, 2, 4}},
+		"last offset that fits":   {1 << 20, offsetList{0, far + 1}, offsetList{0, 2, far + 3}},
+		"first that does not fit": {1 << 20, offsetList{0, far + 2}, offsetList{0, far + 2, far + 4}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			fx := newLogFixture(t, withCompaction)
+			var batches []record.Batch
+			for _, offset := range test.batches {
+				batches = append(batches, fetched(offset, 1))
+				fx.fetch(fetched(offset, 1))
+			}
+			changeConfig(fx.Log, func(c *config.Topic) { c.SegmentBytes = test.segmentBytes })
+			fx.cleaned.Store(2)
+			must.OK(t, fx.dir.writeCleanerOffsets())
+			f := mustMove(t, fx.m, "/b")
+			mustCopy(t, f)
+			// The last batch of the source is beyond the end of the log.
+			lacksLast := sourceOf(append(batches[:len(batches)-1:len(batches)-1], fetched(2*far, 1))...)
+			wantError(t, fx.m.ReplaceRecords(t.Context(), fx.Log, lacksLast), ErrLogChanged)
+			must.OK(t, fx.m.ReplaceRecords(t.Context(), fx.Log, sourceOf(batches...)))
+			wantSegments(t, fx.Log, test.want...)
+			wantEqual(t, "the batches", readAll(t, fx.Log, 0), batches)
+			wantEqual(t, "the cleaner offset", fx.checkpointEntry(checkpoint.CleanerOffsetFile), 0)
+			wantRange(t, f.Log(), 0, 0)
+		})
+	}
+}
+
+func TestScrubKeepsTheVerdictOnUnchangedDamageAndForgetsDamageThatIsGone(t *testing.T) {
+	t.Parallel()
+	fx := newLogFixture(t).fill(3, 0)
+	path := fx.file(0, segment.LogSuffix)
+	intact := fx.contents(path)
+	must.OK(t, fx.Recheck(t.Context(), 0))
+	fx.damageBatch(0, int(batchBytes))
+	must.OK(t, fx.Recheck(t.Context(), 0))
+	fx.SetUnrepairable(fx.DamagedSegments()[0], true)
+	must.Get(fx.Scrub(t.Context(), 0, nil))(t)
+	wantError(t, errorOf(fx.Read(0, 1, 3, true)), kerr.CorruptMessage)
+	fx.write(path, intact)
+	must.OK(t, fx.Recheck(t.Context(), 0))
+	wantEqual(t, "damage after a recheck", fx.AwaitsRepair(), true)
+	must.Get(fx.Scrub(t.Context(), 0, nil))(t)
+	wantEqual(t, "damage after a scrub", fx.AwaitsRepair(), false)
+}
+
+// No checksum covers the leader epoch of a batch.
+func TestVerifiedReadRejectsAWrongLeaderEpoch(t *testing.T) {
+	t.Parallel()
+	for from, index := range map[kafka.Offset]int{0: 0, 2: 1} {
+		fx := newLogFixture(t)
+		fx.fetch(fetched(0, 1))
+		fx.fetch(fetched(math.MaxInt32+2, 1))
+		s := fx.Segments()[index]
+		fx.write(s.Path, fetched(s.BaseOffset, 2))
+		wantError(t, errorOf(fx.ReadVerified(from, 1000, math.MaxInt64, true)), kerr.CorruptMessage)
+	}
 }
