@@ -155,3 +155,22 @@ func TestFutureLogWithoutASourceBecomesTheLogOfItsTopic(t *testing.T) {
 		wantEqual(t, "moving", fx.m.IsMoving(testPartition), false)
 	}
 }
+
+func TestDamagedFutureLogWithoutASourceStaysOffline(t *testing.T) {
+	t.Parallel()
+	fx := newLogFixture(t).fill(2, 2)
+	f := mustMove(t, fx.m, "/b")
+	mustCopy(t, f)
+	must.OK(t, f.Sync(t.Context()))
+	fx.restart(func() {
+		must.OK(t, fx.mem.RemoveAll(fx.Dir()))
+		path := f.Log().Segments()[1].Path
+		fx.write(path, fx.contents(path)[:100])
+	})
+	for range 2 {
+		wantError(t, fx.resume(fixtureTopic), kerr.KafkaStorageError)
+		fx.restart()
+	}
+	path := fx.m.DamagedLogs()[0].Segments()[0].Path
+	wantEqual(t, "the size of the intact segment", int64(len(fx.contents(path))), 2*batchBytes)
+}
