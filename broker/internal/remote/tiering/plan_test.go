@@ -53,6 +53,13 @@ func compacted(c *config.Topic) {
 func TestPlanUpload(t *testing.T) {
 	unstable := stateOf(0, nil)
 	unstable.stable = 250
+	unstableSeed := stateOf(0, compacted)
+	unstableSeed.stable = 50
+	future := stateOf(0, func(c *config.Topic) { c.Tier.CopyLagMs = 1 })
+	future.local[0].timestampMs = future.nowMs + 1
+	future.local[1].timestampMs = future.nowMs
+	referenced := stateOf(0, func(c *config.Topic) { c.Tier.CopyLagMs = -1 })
+	referenced.local[1].referenced = 1
 	for name, c := range map[string]struct {
 		state *logState
 		cut   kafka.Offset
@@ -69,6 +76,27 @@ func TestPlanUpload(t *testing.T) {
 			stateOf(0, func(c *config.Topic) { c.Tier.CopyLagMs, c.Tier.CopyLagBytes = 850, 200 }), noCut,
 			uploadPlan{to: 200},
 		},
+		"exactly remote.copy.lag.ms": {
+			stateOf(0, func(c *config.Topic) { c.Tier.CopyLagMs = 800 }), noCut, uploadPlan{to: 200},
+		},
+		"current and future timestamps": {future, noCut, uploadPlan{to: 100}},
+		"references":                    {referenced, noCut, uploadPlan{to: 200}},
+		"a lag of 0 bytes": {
+			stateOf(0, func(c *config.Topic) { c.Tier.CopyLagMs, c.Tier.CopyLagBytes = -1, 0 }), noCut,
+			uploadPlan{to: 300},
+		},
+		"a cut at the end of the seed": {stateOf(0, compacted, remote(0, 100, 1, 350)), 350, uploadPlan{100, 350, 350}},
+		"a seed from two brokers": {
+			stateOf(0, compacted, remote(0, 100, 2, 200), remote(100, 200, 1, 200)), noCut, uploadPlan{0, 400, 400},
+		},
+		"a seed from two attempts": {
+			stateOf(0, compacted, remote(0, 100, 1, 200), remote(100, 200, 1, 300)), noCut, uploadPlan{100, 200, 200},
+		},
+		"a complete seed in two parts": {
+			stateOf(0, compacted, remote(0, 100, 1, 200), remote(100, 200, 1, 200)), noCut, uploadPlan{200, 300, 0},
+		},
+		"an offloaded seed": {stateOf(100, compacted, remote(0, 100, 1, 350)), noCut, uploadPlan{100, 300, 0}},
+		"no seed is due":    {unstableSeed, noCut, uploadPlan{}},
 		"remote.log.copy.disable": {
 			stateOf(0, func(c *config.Topic) { c.Tier.CopyDisabled = true }), noCut, uploadPlan{},
 		},
@@ -89,6 +117,12 @@ func TestPlanLogStart(t *testing.T) {
 	tier := []*remotemeta.Segment{remote(0, 50, 1, 0), remote(50, 250, 1, 0)}
 	held := stateOf(100, func(c *config.Topic) { c.RetentionMs = 650 }, tier...)
 	held.retentionLimit = 249
+	createdAt900 := func(timestampMs int64) *logState {
+		segment := remote(0, 100, 1, 0)
+		segment.MaxTimestampMs = timestampMs
+		segment.CreatedMs = 900
+		return stateOf(100, func(c *config.Topic) { c.RetentionMs = 750 }, segment)
+	}
 	for name, c := range map[string]struct {
 		state *logState
 		want  kafka.Offset
@@ -98,6 +132,12 @@ func TestPlanLogStart(t *testing.T) {
 		"records in both places":     {stateOf(100, func(c *config.Topic) { c.RetentionBytes = 351 }, tier...), 0},
 		"retention.bytes":            {stateOf(100, func(c *config.Topic) { c.RetentionBytes = 350 }, tier...), 50},
 		"records that await upload":  {stateOf(100, func(c *config.Topic) { c.RetentionMs = 650 }, tier...), 300},
+		"exactly retention.ms":       {stateOf(100, func(c *config.Topic) { c.RetentionMs = 950 }, tier...), 0},
+		"no timestamps":              {createdAt900(-1), 0},
+		"the timestamp 0":            {createdAt900(0), 200},
+		"a recent first segment":     {createdAt900(900), 0},
+		"a kept tier":                {stateOf(100, func(c *config.Topic) { c.Tier.Enabled = false }, tier...), 0},
+		"a mirror":                   {stateOf(0, func(c *config.Topic) { c.RetentionMs, c.IsMirrored = 0, true }), 0},
 		"records that await a table": {held, 50},
 		"deleted by a former leader": {stateOf(100, nil, tier[1]), 50},
 		"the tier is disabled": {
@@ -127,14 +167,38 @@ func TestPlanOffload(t *testing.T) {
 			state: stateOf(0, expired, remote(0, 120, 1, 0), remote(130, 300, 1, 0)),
 			want:  100,
 		},
-		"everything has expired": {state: stateOf(0, expired, remote(0, 300, 1, 0)), want: 300, roll: true},
-		"future timestamps":      {state: future, want: 300},
-		"a part of the seed":     {state: stateOf(0, compacted, remote(0, 250, 1, 250))},
-		"the whole seed":         {state: stateOf(0, compacted, remote(0, 200, 1, 200)), want: 200},
-		"the rest of the seed":   {state: stateOf(200, compacted, remote(0, 300, 1, 250)), want: 300},
+		"everything has expired":    {state: stateOf(0, expired, remote(0, 300, 1, 0)), want: 300, roll: true},
+		"future timestamps":         {state: future, want: 300},
+		"a part of the seed":        {state: stateOf(0, compacted, remote(0, 250, 1, 250))},
+		"a seed that stays on disk": {state: stateOf(0, onlyCompact, remote(0, 200, 1, 200))},
+		"the whole seed":            {state: stateOf(0, compacted, remote(0, 200, 1, 200)), want: 200},
+		"the rest of the seed":      {state: stateOf(200, compacted, remote(0, 300, 1, 250)), want: 300},
 	} {
 		if got, roll := c.state.planOffload(c.urgent); got != c.want || roll != c.roll {
 			t.Errorf("%s: got %d and %t, want %d and %t", name, got, roll, c.want, c.roll)
+		}
+	}
+}
+
+func TestActiveSegmentWithReferencesIsRolledWhenTheyAreDue(t *testing.T) {
+	for name, c := range map[string]struct {
+		sinceMs, referenced int64
+		tierEnd             kafka.Offset
+		diskless, want      bool
+	}{
+		"recent references":         {901, 1, 399, true, false},
+		"old references":            {900, 1, 399, true, true},
+		"a clock that was set back": {1100, 1, 399, true, true},
+		"uploaded references":       {901, 1, 400, true, true},
+		"a former diskless topic":   {901, 1, 399, false, true},
+		"no references":             {900, 0, 400, true, false},
+	} {
+		s := stateOf(300, func(c *config.Topic) { c.SegmentMs = 500 }, remote(0, c.tierEnd, 1, 0))
+		s.config.Tier.Diskless = c.diskless
+		s.local[0].referenced = c.referenced
+		s.local[0].referencedSinceMs = c.sinceMs
+		if got := s.mustRollReferences(100); got != c.want {
+			t.Errorf("%s: got %t, want %t", name, got, c.want)
 		}
 	}
 }
@@ -176,6 +240,14 @@ func TestForkedSegmentIsKeptIfItMayBeTheOnlyCopy(t *testing.T) {
 	for name, s := range map[string]*logState{
 		"offloaded records": stateOf(200, func(c *config.Topic) { c.Cleanup = config.Cleanup{Compact: true} }),
 		"a local retention": stateOf(0, compacted),
+		"a local retention of 0 ms": stateOf(0, func(c *config.Topic) {
+			onlyCompact(c)
+			c.Tier.LocalRetentionMs = 0
+		}),
+		"a local retention of 0 bytes": stateOf(0, func(c *config.Topic) {
+			onlyCompact(c)
+			offloadAll(c)
+		}),
 	} {
 		s.view = remotemeta.NewView([]*remotemeta.Segment{remote(100, 200, 1, 0)},
 			[]leaderepoch.Entry{{Epoch: 2, StartOffset: 100}})
@@ -184,6 +256,10 @@ func TestForkedSegmentIsKeptIfItMayBeTheOnlyCopy(t *testing.T) {
 		}
 		if got := s.countKeptForks(); got != 1 {
 			t.Errorf("%s: the leader reports %d segments, want 1", name, got)
+		}
+		s.start = 200
+		if got := s.planDeletions(2, replicaState{lowWatermark: 200}, nil); len(got) != 1 || s.countKeptForks() != 0 {
+			t.Errorf("%s: the leader keeps the segment after its retention", name)
 		}
 	}
 }
@@ -196,6 +272,9 @@ func TestCutHasNoSegmentOfALaterLeader(t *testing.T) {
 	}
 	if p, err := s.listCut(remotemeta.Partition{}, 1, 200); err == nil {
 		t.Errorf("a cut within the later segment: got %+v, want an error", p)
+	}
+	if p, err := s.listCut(remotemeta.Partition{}, 2, 301); err == nil {
+		t.Errorf("a cut beyond the tier: got %+v, want an error", p)
 	}
 }
 

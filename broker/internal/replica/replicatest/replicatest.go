@@ -28,6 +28,8 @@ const NodeID kafka.NodeID = 1
 // replica, so a record is committed when it is appended. Only the test's goroutine may change the metadata.
 type Broker struct {
 	Replicas *replica.Manager
+	// FS holds the logs.
+	FS *memfs.FS
 
 	t        testing.TB
 	defaults *config.Broker
@@ -40,11 +42,11 @@ type Broker struct {
 func Start(t testing.TB) *Broker {
 	static, _, err := config.Load(config.Sources{Defaults: config.Defaults()})
 	must.OK(t, err)
-	b := &Broker{t: t, defaults: static.Broker, configs: map[string]*config.Topic{}}
+	b := &Broker{FS: memfs.New(), t: t, defaults: static.Broker, configs: map[string]*config.Topic{}}
 	const brokerEpoch = 1
 	logger := slog.New(slog.DiscardHandler)
 	logs := must.Get(storage.Open(t.Context(), storage.Options{
-		FS: memfs.New(), Dirs: []string{"/data"}, ConfigFor: b.Config, Logger: logger,
+		FS: b.FS, Dirs: []string{"/data"}, ConfigFor: b.Config, Logger: logger,
 	}))(t)
 	b.Replicas = replica.New(replica.Options{
 		NodeID: NodeID, Logs: logs, Logger: logger, ReplicaLagTimeMax: time.Hour, Controller: noController{},

@@ -1,0 +1,126 @@
+package tiering
+
+import (
+	"os"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
+)
+
+func offloadAll(c *config.Topic) { c.Tier.LocalRetentionBytes = 0 }
+
+// disableTier takes the topic out of tiered storage, and requests the deletion of its remote segments.
+func (f *fixture) disableTier() {
+	f.Apply(&metadata.ConfigRecord{
+		ResourceType: metadata.ResourceTopic, ResourceName: topicName, Name: "remote.storage.enable",
+		Value: new("false"),
+	})
+	f.alter(func(c *config.Topic) { c.Tier = config.TopicTier{DeleteOnDisable: true} })
+}
+
+func TestSegmentLeavesTheDiskOnlyAfterItsUpload(t *testing.T) {
+	withTopic(t, func(f *fixture) {
+		f.alter(offloadAll)
+		f.produce("a1 | b1 | c1")
+		f.wantError(f.whileRefused(kmsg.ListOffsets, f.term().maintain), "read "+kafka.RemoteLogMetadataTopic)
+		f.maintain()
+		f.wantTier("0-1 1-2")
+		f.wantLog(0, 0, 3)
+		f.maintain()
+		f.wantLog(0, 2, 3)
+		f.want("hold of the uploads", f.log.HeldFrom(storage.Upload), 2)
+		f.want("the active segment after its local retention", f.log.ActiveBaseOffset(), 3)
+
+		f.upload("d1")
+		f.maintain()
+		f.want("the active segment soon after a roll", f.log.ActiveBaseOffset(), 3)
+		f.configure(func(c *config.Broker) { c.Store.TaskInterval = time.Millisecond })
+		sleep(time.Millisecond)
+		f.maintain()
+		f.want("the active segment after the interval", f.log.ActiveBaseOffset(), 4)
+	})
+}
+
+func TestBrokerThatMayLackTheStoreKeepsItsSegments(t *testing.T) {
+	withTopic(t, func(f *fixture) {
+		f.alter(offloadAll)
+		f.upload("a1 |")
+		f.produce("b1 |")
+		f.m.claim.isConfirmed.Store(false)
+		f.maintain()
+		f.wantLog(0, 0, 2)
+		f.configure(func(c *config.Broker) { c.Store.ReadOnly = true })
+		f.maintain()
+		f.wantLog(0, 1, 2)
+		f.ok(f.log.IncrementLogStartOffset(1))
+		f.maintain()
+		f.wantTier("0-1")
+		f.want("error", f.term().status().Error, "")
+	})
+}
+
+func TestOnlyUnrepairableSegmentLeavesTheDiskEarly(t *testing.T) {
+	withTopic(t, func(f *fixture) {
+		f.upload("a1 | b1 | c1 |")
+		file := must.Get(f.FS.OpenFile(f.log.Dir()+"/00000000000000000001.log", os.O_RDWR, 0))(f.t)
+		defer file.Close()
+		must.Get(file.WriteAt([]byte("x"), batchSize-2))(f.t)
+		f.log.Recheck(f.t.Context(), 1)
+		f.maintain()
+		f.wantLog(0, 0, 3)
+		f.log.SetUnrepairable(f.log.DamagedSegments()[0], true)
+		f.maintain()
+		f.wantLog(0, 2, 3)
+
+		// The index of a delay topic holds the intact segment.
+		f.alter(offloadAll)
+		delayTopic := defaultSettings().ResolveTopic(map[string]string{config.DelayTargetKey: "target"})
+		f.alter(func(c *config.Topic) { c.Queue = delayTopic.Queue })
+		f.maintain()
+		f.wantLog(0, 2, 3)
+	})
+}
+
+func TestRetentionRespectsTheHoldOfABackup(t *testing.T) {
+	withTopic(t, func(f *fixture) {
+		f.upload("a1 | b1 | c1")
+		f.alter(func(c *config.Topic) { c.RetentionBytes = batchSize })
+		f.r.Hold(storage.Backup, 1)
+		f.maintain()
+		f.wantLog(1, 1, 3)
+		f.wantTier("1-2")
+		f.maintain()
+		f.wantLogged("Advanced the log start offset", 1)
+		f.r.Hold(storage.Backup, storage.NoLimit)
+		f.maintain()
+		f.wantTier("")
+		f.want("the active segment with a record", f.log.ActiveBaseOffset(), 2)
+		f.ok(f.log.IncrementLogStartOffset(3))
+		f.maintain()
+		f.want("the active segment without records", f.log.ActiveBaseOffset(), 3)
+		f.wantLogged("starts later", 0)
+	})
+}
+
+func TestOnlyTheCurrentLeaderOfATieredLogAppliesRetention(t *testing.T) {
+	withTopic(t, func(f *fixture) {
+		former := f.term()
+		f.produce("a1 | b1 |")
+		f.alter(func(c *config.Topic) { c.RetentionBytes = batchSize })
+		f.Elect(topicName, kafka.NoNode)
+		f.wantIs(former.maintain(f.t.Context()), errSuperseded)
+		f.maintain()
+		f.wantTier("")
+		f.produce("elect")
+		f.alter(func(c *config.Topic) { c.Tier.Enabled = false })
+		f.maintain()
+		f.wantLog(0, 0, 2)
+	})
+}
