@@ -196,3 +196,26 @@ func TestOnlyACompleteCheckClearsDamageOfDisklessObjects(t *testing.T) {
 		f.wantLogged("Objects of diskless topics are missing", 3)
 	})
 }
+
+func TestCheckStartsByItselfAfterARestoreOrTheInterval(t *testing.T) {
+	withTopic(t, func(f *fixture) {
+		checksAfterPoll := func() int {
+			f.m.checkPeriodically()
+			synctest.Wait()
+			return f.store.Stats().Requests[memstore.List]
+		}
+		f.m.hasReadMetadata.Store(true)
+		f.want("at the start", checksAfterPoll(), 0)
+		f.want("next check", time.Until(f.m.checks.due), checkInterval)
+		f.completeRestore()
+		f.want("after a restore", checksAfterPoll(), 1)
+		f.want("soon afterwards", checksAfterPoll(), 1)
+		f.m.checks.due = time.Now().Add(-time.Second)
+		f.before(memstore.List, "", func() { f.want("the running check", f.m.StartCheck(verifying).Verify, false) })
+		f.want("after the interval", checksAfterPoll(), 2)
+		f.want("next check", time.Until(f.m.checks.due), checkInterval)
+		f.failStore(memstore.List, "")
+		f.check(listOnly, verdict.Unknown)
+		f.want("next check after a failure", time.Until(f.m.checks.due), checkRetryDelay)
+	})
+}

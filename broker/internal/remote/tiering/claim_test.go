@@ -45,6 +45,19 @@ func TestClaimIsOptionalOnlyIfTheControllerIsTooOld(t *testing.T) {
 	})
 }
 
+func TestOnlyAChangedClaimStartsACheckOfTheOwner(t *testing.T) {
+	withTopic(t, func(f *fixture) {
+		claim := f.Replicas.Image().StoreClaim()
+		for want, id := range []string{claim.ID, "new"} {
+			claim.ID = id
+			delta := metadata.NewDelta(f.Replicas.Image())
+			f.ok(delta.Replay(claim.Record()))
+			f.m.Follow(delta, delta.Apply(100, 1))
+			f.want("signals", len(f.m.claim.appeared), want)
+		}
+	})
+}
+
 func TestCheckSharedNeedsAReportOfEachBrokerThatCanSendOne(t *testing.T) {
 	withNewCluster(t, func(f *fixture) {
 		f.followMetadata()

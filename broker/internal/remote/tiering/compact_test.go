@@ -82,6 +82,24 @@ func TestCompactionRewritesOnlyChangedAndPartlyHiddenSegmentsAndTheLast(t *testi
 	})
 }
 
+func TestCompactionWithLittleMemoryNeedsSeveralPasses(t *testing.T) {
+	withTopic(t, func(f *fixture) {
+		f.configure(func(c *config.Broker) {
+			c.LogCleanerDedupeBufferSize = 512
+			c.LogCleanerThreads = 8
+		})
+		f.upload("a1 b1 c1 d1 e1 | f1 a2 |")
+		f.alter(onlyCompact)
+		f.alter(func(c *config.Topic) { c.MinCleanableDirtyRatio = 0 })
+		f.ok(f.term().compact(f.t.Context()))
+		f.want("the first pass is complete", f.term().view().CleanedEnd == 7, false)
+		for range 3 {
+			f.ok(f.term().compact(f.t.Context()))
+		}
+		f.want("records", f.remoteRecords(), "1:b1 2:c1 3:d1 4:e1 5:f1 6:a2")
+	})
+}
+
 func TestCompactionStopsWhenTheSettingsForbidIt(t *testing.T) {
 	withTopic(t, func(f *fixture) {
 		f.upload("a1 a2 |")

@@ -3,13 +3,17 @@ package tiering
 import (
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/remote/tiering/remotemeta"
+	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/objstore/memstore"
 )
 
@@ -82,5 +86,39 @@ func TestCutFailsIfThePartitionChangesUnlessItsTopicIsDeleted(t *testing.T) {
 		f.Apply(&metadata.RemoveTopicRecord{TopicID: f.r.TopicID()})
 		f.ok(cut.FixEnds())
 		f.want("partitions", must.Get(f.uploadCut(cut))(f.t), "[]")
+	})
+}
+
+func TestAwaitedPartitionIsUploadedFirst(t *testing.T) {
+	withTopic(t, func(f *fixture) {
+		f.configure(func(c *config.Broker) { c.Store.Copiers = 1 })
+		other := f.Create("other", map[string]string{"remote.storage.enable": "true"}, 0)
+		for _, awaited := range []*replica.Replica{f.r, other} {
+			cut := f.beginCut()
+			var isReleased atomic.Bool
+			go func() {
+				f.m.AwaitRelease(f.t.Context(), awaited)
+				isReleased.Store(true)
+			}()
+			synctest.Wait()
+			f.want("released before the upload", isReleased.Load(), false)
+			all := must.Get(f.uploadCut(cut))(f.t)
+			synctest.Wait()
+			f.want("released", isReleased.Load(), true)
+			f.want("first partition", all[0].Partition, idOf(awaited))
+			f.want("first partition is repeated", all[1].Partition == idOf(awaited), false)
+		}
+	})
+}
+
+func TestImportCanBeRepeated(t *testing.T) {
+	withTopic(t, func(f *fixture) {
+		p := CutPartition{Partition: idOf(f.r), Segments: []*remotemeta.Segment{remote(2, 5, 1, 0)}}
+		f.ok(f.m.Import(f.t.Context(), []CutPartition{p}))
+		f.want("segments", ranges(f.segments()), "2-5")
+		p.LogStart = 3
+		f.ok(f.m.Import(f.t.Context(), []CutPartition{p, p}))
+		f.want("segments", ranges(f.segments()), "0-3:started 2-5")
+		f.want("log start offset", f.segments()[0].Extras().LogStart, 3)
 	})
 }

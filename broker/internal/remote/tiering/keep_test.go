@@ -2,13 +2,38 @@ package tiering
 
 import (
 	"context"
+	"fmt"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/remote/tiering/remotemeta"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 )
+
+func TestOnlyTheSettingOfATopicTakesItOutOfTheTier(t *testing.T) {
+	withNewCluster(t, func(f *fixture) {
+		for i, c := range []struct {
+			url, name, value string
+			want             tierChoice
+		}{
+			{"", "remote.storage.enable", "true", tiered},
+			{"", "remote.storage.enable", "false", untieredByTopic},
+			{"", "remote.log.delete.on.disable", "false", untieredByDefault},
+			{"", "remote.log.delete.on.disable", "true", untieredByTopic},
+			{"s3://bucket", "remote.log.delete.on.disable", "true", untieredByDefault},
+		} {
+			topic := fmt.Sprint("topic", i)
+			f.Apply(&metadata.TopicRecord{Name: topic, TopicID: kafka.NewUUID()}, &metadata.ConfigRecord{
+				ResourceType: metadata.ResourceTopic, ResourceName: topic, Name: c.name, Value: &c.value,
+			})
+			f.configure(func(settings *config.Broker) { settings.Store.URL = c.url })
+			f.want(fmt.Sprint(c), f.m.choiceOf(topic), c.want)
+		}
+	})
+}
 
 func TestTopicWithRemoteRecordsStaysTieredWhenTheDefaultChanges(t *testing.T) {
 	withTopic(t, func(f *fixture) {
@@ -41,5 +66,21 @@ func TestTopicWithRemoteRecordsStaysTieredWhenTheDefaultChanges(t *testing.T) {
 		f.disableTier()
 		f.ok(keep(f.t.Context()))
 		f.want("calls", calls, 3)
+	})
+}
+
+func TestTopicMayHaveSegmentsUntilTheMetadataSaysOtherwise(t *testing.T) {
+	withTopic(t, func(f *fixture) {
+		mayHaveAndHas := func() []bool {
+			mayHave := f.m.MayHaveSegments(f.Replicas.Image().Topic(topicName))
+			return []bool{mayHave, f.m.HasSegmentsOf(topicName, f.r.TopicID(), 2)}
+		}
+		f.want("before the metadata is read", mayHaveAndHas(), "[true false]")
+		f.m.awaitMetadata()
+		f.want("without segments", mayHaveAndHas(), "[false false]")
+		f.upload("a1 |")
+		f.want("with a segment", mayHaveAndHas(), "[true true]")
+		f.transition(remotemeta.DeleteStarted, f.segments()[0])
+		f.want("during its deletion", mayHaveAndHas(), "[false true]")
 	})
 }

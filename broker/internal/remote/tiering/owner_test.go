@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"log/slog"
+	"slices"
 	"testing"
 	"time"
 
@@ -27,6 +28,23 @@ var (
 
 func (f *fixture) putOwner(generation int, o ownerObject) {
 	f.store.Put(ownerKey(generation), must.Get(json.Marshal(o))(f.t))
+}
+
+func TestNewClusterClaimsAnEmptyStoreAtItsStart(t *testing.T) {
+	withNewCluster(t, func(f *fixture) {
+		f.wantIs(f.m.CheckWritable(), errUnchecked)
+		for want, err := range map[string]error{"injected": errInjected, "does not exist yet": nil} {
+			f.m.opts.CreateTopic = func(context.Context) error { return err }
+			f.ok(f.m.CheckOwner(f.t.Context()))
+			f.wantError(f.m.Health(), want)
+		}
+		f.m.opts.CreateTopic = f.createMetadataTopic
+		f.ok(f.m.CheckOwner(f.t.Context()))
+		f.ok(errors.Join(f.m.CheckWritable(), f.m.Health()))
+		f.want("objects", f.store.Keys(), []string{ownerKey(1)})
+		f.want("former owners", f.m.FormerOwners(), 0)
+		f.followMetadata()
+	})
 }
 
 func TestClusterWithSegmentsDoesNotClaimAnEmptyStore(t *testing.T) {
@@ -52,6 +70,26 @@ func TestClusterWithSegmentsDoesNotClaimAnEmptyStore(t *testing.T) {
 	})
 }
 
+func TestBrokerDoesNotStartWithTheStoreOfAnotherCluster(t *testing.T) {
+	for want, o := range map[string]owner{
+		"is used by cluster other":     otherCluster,
+		"the same ID, but other disks": {thisCluster.ClusterID, "topic"},
+		"of which this one is a copy":  {"other", thisCluster.MetadataTopicID},
+	} {
+		withNewCluster(t, func(f *fixture) {
+			f.putOwner(1, ownerObject{owner: o})
+			f.wantError(f.m.CheckOwner(f.t.Context()), want)
+			f.followMetadata()
+			f.wantIs(f.m.ConfirmOwner(f.t.Context()), ErrForeignStore)
+			f.wantIs(f.m.PrepareUpload(f.t.Context()), ErrForeignStore)
+			f.m.opts.Restoring = func() bool { return true }
+			f.ok(f.m.CheckOwner(f.t.Context()))
+			f.want("objects", f.store.Keys(), []string{ownerKey(1)})
+			f.want("claim", f.Replicas.Image().StoreClaim().ID, "")
+		})
+	}
+}
+
 func TestClusterTakesOverAStoreOnlyOnce(t *testing.T) {
 	withNewCluster(t, func(f *fixture) {
 		f.followMetadata()
@@ -71,6 +109,20 @@ func TestClusterTakesOverAStoreOnlyOnce(t *testing.T) {
 		f.wantError(takeOver(nil), "cluster other was restored")
 		f.wantError(f.m.ConfirmUpload(f.t.Context()), "cluster other was restored")
 		f.want("objects", len(f.store.Keys()), 4)
+	})
+}
+
+func TestReadOnlyClusterNeedsOnlyAStoreThatResponds(t *testing.T) {
+	withNewCluster(t, func(f *fixture) {
+		f.configure(func(c *config.Broker) { c.Store.ReadOnly = true })
+		f.followMetadata()
+		f.ok(f.m.TakeOver(f.t.Context(), nil))
+		f.ok(f.m.Health())
+		f.wantIs(f.m.PrepareUpload(f.t.Context()), errReadOnly)
+		f.failStore(memstore.Open, "")
+		f.wantIs(f.m.ConfirmOwner(f.t.Context()), memstore.ErrInjected)
+		f.want("status", f.m.Status(nil).Error, f.m.OwnerFailure())
+		f.want("objects", f.store.Keys(), "[]")
 	})
 }
 
@@ -138,6 +190,20 @@ func TestHeartbeatRevealsFailuresAndTwins(t *testing.T) {
 		stop()
 		text, _ := f.store.Get(heartbeatKey)
 		f.want("heartbeat", string(text), "of broker 0")
+	})
+}
+
+func TestOnlyTheOwnerRemovesTheHeartbeat(t *testing.T) {
+	withTopic(t, func(f *fixture) {
+		f.Apply(&metadata.RegisterBrokerRecord{BrokerID: 2, BrokerEpoch: 2, Fenced: true})
+		isRemoved := func() bool {
+			f.store.Put(heartbeatKey, nil)
+			f.m.removeHeartbeat(f.t.Context())
+			return !slices.Contains(f.store.Keys(), heartbeatKey)
+		}
+		f.want("by the last broker", isRemoved(), true)
+		f.configure(func(c *config.Broker) { c.Store.ReadOnly = true })
+		f.want("by a read-only cluster", isRemoved(), false)
 	})
 }
 

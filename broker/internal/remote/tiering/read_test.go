@@ -2,17 +2,79 @@ package tiering
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/remote/tiering/remotemeta"
+	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/objstore/memstore"
 )
+
+// read reads an offloaded batch, and returns its size. It tries again once the downloads have ended.
+func (f *fixture) read(from kafka.Offset, maxBytes int) (int, error) {
+	q := replica.RemoteRead{From: from, UpTo: from + 1, MaxBytes: maxBytes, WithAborted: true}
+	result, err := f.m.Read(f.r, q)
+	if errors.Is(err, replica.ErrRemotePending) {
+		synctest.Wait()
+		result, err = f.m.Read(f.r, q)
+	}
+	defer result.Records.Release()
+	return result.Records.Size, err
+}
+
+func (f *fixture) wantReadError(from kafka.Offset, want error) {
+	f.t.Helper()
+	_, err := f.read(from, 1000)
+	f.wantIs(err, want)
+}
+
+func TestReadTellsTheClientWhetherToRetry(t *testing.T) {
+	withTopic(t, func(f *fixture) {
+		f.upload("a1 | b1 | c1 | d1 | e1 |")
+		f.ok(f.log.Offload(f.t.Context(), 5))
+		f.want("size", must.Get(f.read(0, 1000))(f.t), batchSize)
+		f.want("size of a cached batch", must.Get(f.read(0, 1000))(f.t), batchSize)
+		f.want("size of a probe", must.Get(f.read(0, 0))(f.t), 0)
+		f.want("size below the first batch", must.Get(f.read(0, 1))(f.t), 0)
+		f.want("reads", f.m.Load().Reads, 2)
+
+		f.store.Damage(f.key(1, ".log"), batchSize-2)
+		f.wantReadError(1, kerr.CorruptMessage)
+		f.store.Remove(f.key(2, ".log"))
+		f.wantReadError(2, kerr.KafkaStorageError)
+		f.wantLogged("Cannot read remote records", 0)
+		f.failStore(memstore.Open, ".log")
+		f.wantReadError(3, kerr.KafkaStorageError)
+		f.wantLogged("Cannot read remote records", 1)
+		f.wantLogged("A remote segment is damaged", 2)
+
+		f.transition(remotemeta.DeleteStarted, f.segments()[4])
+		f.wantReadError(4, replica.ErrRemotePending)
+		f.ok(f.term().sync(f.t.Context()))
+		f.wantReadError(4, kerr.KafkaStorageError)
+		f.ok(f.log.IncrementLogStartOffset(5))
+		f.wantReadError(4, kerr.OffsetOutOfRange)
+	})
+}
+
+func TestReadOfACompactedTopicWaitsForTheMetadata(t *testing.T) {
+	withTopic(t, func(f *fixture) {
+		f.upload("a1 |")
+		f.ok(f.log.Offload(f.t.Context(), 1))
+		f.alter(onlyCompact)
+		f.wantReadError(0, replica.ErrRemotePending)
+		f.ok(f.term().sync(f.t.Context()))
+		f.wantReadError(0, nil)
+	})
+}
 
 func TestAbortedTransactionsOnDiskAreNotUsedAfterAnOffload(t *testing.T) {
 	withTopic(t, func(f *fixture) {

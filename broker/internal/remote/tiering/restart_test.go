@@ -3,11 +3,13 @@ package tiering
 import (
 	"context"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/remote/tiering/remotemeta"
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/replica/replicatest"
 	"moldau.dev/moldau/internal/base/must"
@@ -126,6 +128,22 @@ func TestFollowerKeepsItsLogIfItCannotUseTheTier(t *testing.T) {
 	})
 }
 
+func TestFollowerPausesAfterAFailureInItsCurrentEpoch(t *testing.T) {
+	withFollower(t, func(f *fixture, _ func(context.Context, fakeLeader) error) {
+		duration := func(localStart int64, epoch kafka.LeaderEpoch) time.Duration {
+			f.locked(func() { f.leader.localStart = localStart })
+			began := time.Now()
+			done := make(chan struct{})
+			f.m.StartFollower(f.r, 2, epoch, func() { close(done) })
+			<-done
+			return time.Since(began)
+		}
+		f.want("a failure", duration(-1, f.term().epoch), followerBackoff)
+		f.want("a failure in an earlier epoch", duration(-1, 0), "0s")
+		f.want("a success", duration(0, f.term().epoch), "0s")
+	})
+}
+
 // loseLog makes the broker the leader after all replicas were lost.
 func (f *fixture) loseLog() {
 	f.Elect(topicName, kafka.NoNode)
@@ -162,6 +180,23 @@ func TestLeaderWithoutRecordsContinuesAfterTheTier(t *testing.T) {
 		f.want("recovery point", f.log.RecoveryPoint(), 4)
 		f.want("transactions of other producers", len(f.log.OpenTransactions()), 0)
 		f.wantLogged("any records from this offset on are lost", 1)
+	})
+}
+
+func TestLeaderWithoutRecordsOrATierStartsAtTheRestoredOffset(t *testing.T) {
+	withTopic(t, func(f *fixture) {
+		f.alter(func(c *config.Topic) { c.Tier.Diskless = true })
+		f.loseLog()
+		f.maintain()
+		f.wantLog(0, 0, 0)
+		f.wantLogged("if it had records, they are lost", 1)
+		f.Apply(metadata.Restore{Stage: metadata.RestoreHasTopics}.Record())
+		expired := []*remotemeta.Segment{remote(0, 5, 0, 0)}
+		f.ok(f.m.Import(f.t.Context(), []CutPartition{{Partition: idOf(f.r), LogStart: 5, Segments: expired}}))
+		f.loseLog()
+		f.maintain()
+		f.wantLog(5, 5, 5)
+		f.wantLogged("no replica with references", 1)
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"io"
 	"math"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -15,6 +16,23 @@ import (
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/objstore/memstore"
 )
+
+func TestUploadDescribesEachClosedSegment(t *testing.T) {
+	withTopic(t, func(f *fixture) {
+		f.upload("a1 T:b1 | abort elect c1 | elect d1")
+		f.wantTier("0-2 2-4")
+		first, second := f.segments()[0], f.segments()[1]
+		f.want("size", first.Size, 2*batchSize)
+		f.want("dense", first.Dense, true)
+		f.want("no abort marker in the first segment", first.NoTxnIndex, true)
+		f.want("no abort marker in the second segment", second.NoTxnIndex, false)
+		f.want("epochs", second.Epochs(), "[{0 2} {1 3}]")
+		f.want("history", must.Get(f.term().historyOf(f.t.Context(), first))(f.t), "[{0 0}]")
+		f.want("longer history", must.Get(f.term().historyOf(f.t.Context(), second))(f.t), "[{0 0} {1 3}]")
+		f.want("copied bytes", f.r.Stats().RemoteCopy.Bytes.Load(), first.Size+second.Size)
+		f.want("known producer state", f.term().producers.Offset, 4)
+	})
+}
 
 func TestFailedUploadIsCleanedUpAndRepeated(t *testing.T) {
 	withTopic(t, func(f *fixture) {
@@ -82,6 +100,30 @@ func TestSlowUploadIsNotAbortedByItsOwnLeader(t *testing.T) {
 		f.wantIs(f.term().uploadDue(f.t.Context()), memstore.ErrInjected)
 		f.want("deletions right after a failure", ranges(f.term().deletions(must.Get(f.term().state())(f.t))), "")
 		f.want("deletions after a failure", deletionsLater(), "2-3:started")
+	})
+}
+
+func TestNewSegmentTakesPrecedenceExceptOverALaterLeader(t *testing.T) {
+	withTopic(t, func(f *fixture) {
+		f.produce("a1 | b1 |")
+		fromTheFuture := remote(0, 1, 0, 0)
+		fromTheFuture.CreatedMs = time.Now().Add(time.Hour).UnixMilli()
+		f.add(idOf(f.r), fromTheFuture)
+		f.add(idOf(f.r), remote(1, 2, 1, 0))
+		f.ok(f.term().uploadRange(f.t.Context(), uploadPlan{from: 0, to: 1}, false))
+		f.want("creation time", f.term().view().Pieces[0].CreatedMs, fromTheFuture.CreatedMs+1)
+		f.wantIs(f.term().uploadRange(f.t.Context(), uploadPlan{from: 1, to: 2}, false), errSuperseded)
+	})
+}
+
+func TestUploadOfRecordsThatAreGoneIsSuperseded(t *testing.T) {
+	withTopic(t, func(f *fixture) {
+		f.produce("a1 | b1 |")
+		f.ok(f.log.IncrementLogStartOffset(1))
+		for _, plan := range []uploadPlan{{from: 0, to: 1}, {from: 2, to: 3}} {
+			f.wantIs(f.term().uploadRange(f.t.Context(), plan, false), errSuperseded)
+		}
+		f.wantTier("")
 	})
 }
 
