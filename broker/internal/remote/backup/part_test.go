@@ -7,9 +7,11 @@ import (
 	"testing"
 
 	"moldau.dev/moldau/broker/internal/coordinator/group"
+	"moldau.dev/moldau/broker/internal/coordinator/share/sharestate"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/remote/tiering"
 	"moldau.dev/moldau/broker/internal/remote/tiering/remotemeta"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 )
@@ -38,6 +40,26 @@ func TestPartSurvivesEncoding(t *testing.T) {
 	if got, err := decodePart(want.encode()); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, %v; want %+v", got, err, want)
 	}
+}
+
+func TestOptionalFieldsOfAPartSurviveEncoding(t *testing.T) {
+	want := examplePart()
+	want.prepared = []preparedTxn{{id: "txn"}}
+	state := &sharestate.State{Totals: sharestate.Totals{Expired: 2}}
+	want.groups[0].Offsets = append(want.groups[0].Offsets, group.SavedOffset{ShareState: state})
+	want.groups = append(want.groups, group.Saved{Offsets: want.groups[0].Offsets[1:]})
+	got := must.Get(decodePart(want.encode()))(t)
+	equal(t, "prepared transactions", got.prepared, want.prepared)
+	equal(t, "offset without a state", got.groups[0].Offsets[0].ShareState, nil)
+	equal(t, "totals", got.groups[1].Offsets[0].ShareState.Totals, state.Totals)
+}
+
+func TestMalformedPartIsRejected(t *testing.T) {
+	data := new(examplePart()).encode()
+	_, err := decodePart(append(data, 0))
+	checkError(t, "trailing byte", err, "follow the end")
+	_, err = decodePart(bytes.Replace(data, []byte("t"), []byte("u"), 1))
+	checkError(t, "segment of another topic", err, "does not describe")
 }
 
 func FuzzDecodePart(f *testing.F) {
