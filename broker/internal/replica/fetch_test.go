@@ -3,6 +3,8 @@ package replica
 import (
 	"context"
 	"errors"
+	"fmt"
+	"os"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,6 +14,7 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/replica/fetchsession"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -477,4 +480,118 @@ func TestFetchRespondsOrWaitsDependingOnPartitionState(t *testing.T) {
 			t.Errorf("%s: got %v, want %v", test.name, got, test.want)
 		}
 	}
+}
+
+func TestFetchEntersThePurgatoryOnlyIfWaitingCanHelp(t *testing.T) {
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		fx.append(fx.create(self), 3, AcksAll)
+		start, end, diverging := consume(events, 0), consume(events, 3), consume(events, 4)
+		start.MaxBytes = 1 << 20
+		start.LastFetchedEpoch = 5
+		diverging.LastFetchedEpoch = 5
+		for name, test := range map[string]struct {
+			params   FetchParams
+			wanted   []FetchPartition
+			responds bool
+		}{
+			"no MaxWait":    {consumerParams(0, 1), []FetchPartition{end}, true},
+			"no MinBytes":   {consumerParams(time.Second, 0), []FetchPartition{end}, true},
+			"too few bytes": {consumerParams(time.Second, 1<<20), []FetchPartition{start}, false},
+			"enough in sum": {consumerParams(time.Second, 2*len(batch(3))), []FetchPartition{start, start}, true},
+			"diverging":     {consumerParams(time.Second, 1), []FetchPartition{diverging, end}, true},
+		} {
+			f := &Fetch{FetchParams: test.params, Partitions: test.wanted}
+			expect(t, name, fx.m.Fetch(f), test.responds)
+			f.Release()
+		}
+	})
+}
+
+func TestLeaderVerifiesTheBatchesThatAnotherReplicaCopies(t *testing.T) {
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		r := fx.createWith(func(p *metadata.PartitionRecord) { p.ISR = nodes{self} }, self, 0)
+		fx.append(r, 3, AcksAll)
+		file := must.Get(fx.disk.OpenFile(r.Log().Dir()+"/00000000000000000000.log", os.O_RDWR, 0))(t)
+		defer file.Close()
+		must.Get(file.WriteAt([]byte{1}, 100))(t)
+		expect(t, "broker 0 outside the ISR gets the damage", fx.follow(0, 0).Records.Size > 0, false)
+		must.OK(t, r.Log().Recheck(t.Context(), 0))
+		expectError(t, "known damage", fx.follow(0, 0).Err, kerr.KafkaStorageError)
+		repair := fx.poll(t.Context(), FetchParams{Replica: kafka.NoNode, ForRepair: true}, consume(events, 0))
+		expectError(t, "fetch for a repair", repair.results[0].Err, kerr.CorruptMessage)
+	})
+}
+
+// Each broker is in the rack that is named after its ID. The log has the offsets [0, 3).
+func TestConsumerIsServedOrRedirectedByRackAndRole(t *testing.T) {
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		for _, id := range (nodes{1, 2}) {
+			b := registration(id, kafka.BrokerEpoch(100+id))
+			rack := fmt.Sprint(int(id))
+			b.Rack = &rack
+			fx.apply(b)
+		}
+		r := fx.create(1, 2, 3)
+		fx.append(r, 3, AcksLeader)
+		const here, diskless, classic = self, true, false
+		all, others := nodes{1, 2, 3}, nodes{2, 3}
+		routed := FetchParams{IsRouted: true, LeaderOnly: true}
+		for i, test := range []struct {
+			leader     kafka.NodeID
+			isr        nodes
+			isDiskless bool
+			params     FetchParams
+			offset     kafka.Offset
+			servedBy   kafka.NodeID
+			err        error
+		}{
+			{1, all, classic, FetchParams{Rack: "2"}, 0, 2, nil},
+			{1, all, classic, FetchParams{Rack: "1"}, 0, here, nil},
+			{1, all, classic, FetchParams{Rack: "3"}, 0, here, nil},
+			{1, all, classic, FetchParams{RoutedRack: "2"}, 0, here, nil},
+			{1, all, diskless, FetchParams{RoutedRack: "2"}, 0, 2, nil},
+			{1, all, diskless, FetchParams{Rack: "2"}, 0, 2, nil},
+			{1, all, diskless, routed, 4, here, kerr.OffsetOutOfRange},
+			{2, all, classic, FetchParams{LeaderOnly: true}, 0, here, kerr.NotLeaderForPartition},
+			{2, all, classic, FetchParams{}, 4, here, kerr.OffsetOutOfRange},
+			{2, all, classic, routed, 0, here, nil},
+			{2, all, classic, routed, 4, here, ErrOutsideFollowerLog},
+			{2, all, classic, FetchParams{IsRouted: true, Rack: "1"}, 4, here, kerr.OffsetOutOfRange},
+			{2, all, diskless, FetchParams{IsRouted: true, Rack: "1"}, 4, here, ErrOutsideFollowerLog},
+			{2, all, diskless, FetchParams{RoutedRack: "1"}, 0, here, nil},
+			{2, others, diskless, routed, 0, here, kerr.NotLeaderForPartition},
+			{2, others, diskless, FetchParams{RoutedRack: "1"}, 0, 2, nil},
+			{2, others, diskless, FetchParams{Rack: "1"}, 0, here, nil},
+			{kafka.NoNode, others, diskless, FetchParams{RoutedRack: "1"}, 0, here, nil},
+		} {
+			fx.change(metadata.PartitionChangeRecord{Leader: test.leader, ISR: test.isr})
+			fx.configure(events.Topic, func(c *config.Topic) { c.Tier.Diskless = test.isDiskless })
+			fx.fetchAs(2, consume(events, 3))
+			fx.fetchAs(3, consume(events, 3))
+			test.params.Replica = kafka.NoNode
+			got := fx.poll(t.Context(), test.params, consume(events, test.offset)).results[0]
+			servedBy := here
+			if got.Redirected {
+				servedBy = got.ReadReplica
+			}
+			expect(t, fmt.Sprint("replica in case ", i), servedBy, test.servedBy)
+			expectError(t, fmt.Sprint("case ", i), got.Err, test.err)
+		}
+	})
+}
+
+func TestFollowerThatMayOnlyBeBehindDoesNotMakeARoutedConsumerTruncate(t *testing.T) {
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		r := fx.create(2, self)
+		fx.replicate(r.Log(), 2, 0)
+		fx.replicate(r.Log(), 4, 5)
+		fetch := func(isRouted bool, offset kafka.Offset) FetchResult {
+			wanted := consume(events, offset)
+			wanted.LastFetchedEpoch = 0
+			return fx.poll(t.Context(), FetchParams{Replica: kafka.NoNode, IsRouted: isRouted}, wanted).results[0]
+		}
+		expect(t, "diverges within the log", fetch(true, 4).Diverging, true)
+		expect(t, "diverges without routing", fetch(false, 5).Diverging, true)
+		expectError(t, "beyond the log", fetch(true, 5).Err, ErrOutsideFollowerLog)
+	})
 }

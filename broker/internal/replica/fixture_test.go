@@ -5,12 +5,15 @@ import (
 	"errors"
 	"log/slog"
 	"math"
+	"reflect"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.uber.org/goleak"
 
@@ -19,6 +22,7 @@ import (
 	"moldau.dev/moldau/broker/internal/storage/checkpoint"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
 	"moldau.dev/moldau/internal/kafka"
@@ -32,7 +36,9 @@ const self = kafka.NodeID(1)
 
 var (
 	events = kafka.TopicPartition{Topic: "events", Partition: 0}
-	dirA   = kafka.UUID{0xa, 0xa}
+	// dirA is the ID of the log directory /data, and dirB that of a fixture's second log directory.
+	dirA = kafka.UUID{0xa, 0xa}
+	dirB = kafka.UUID{0xa, 0xb}
 )
 
 // fixture is the replica manager of node 1 in a three-node cluster, with an in-memory disk and a fake controller.
@@ -45,6 +51,7 @@ type fixture struct {
 	controller *fakeController
 	image      *metadata.Image
 	ids        map[string]kafka.UUID
+	warnings   warnings
 	// validated, if set, is a channel on which the next append blocks before it validates its batch. Closing the
 	// channel lets the append continue. See startPausedAppend.
 	validated atomic.Pointer[chan struct{}]
@@ -88,16 +95,16 @@ func newFixture(t testing.TB, moreDirs ...string) *fixture {
 		t: t, disk: disk, fs: faultfs.New(disk), controller: &fakeController{}, image: metadata.EmptyImage(),
 		ids: map[string]kafka.UUID{}, configs: map[string]config.Topic{},
 	}
-	if err := errors.Join(fx.fs.MkdirAll("/data", 0o755), fx.fs.SyncDir("/")); err != nil {
-		t.Fatal(err)
-	}
-	meta := checkpoint.MetaProperties{Version: 1, ClusterID: "c", NodeID: self, DirectoryID: dirA}
-	if err := checkpoint.WriteMetaProperties(fx.fs, "/data", meta, time.Now()); err != nil {
-		t.Fatal(err)
+	dirs := append([]string{"/data"}, moreDirs...)
+	for i, dir := range dirs {
+		must.OK(t, errors.Join(fx.fs.MkdirAll(dir, 0o755), fx.fs.SyncDir("/")))
+		id := []kafka.UUID{dirA, dirB}[i]
+		meta := checkpoint.MetaProperties{Version: 1, ClusterID: "c", NodeID: self, DirectoryID: id}
+		must.OK(t, checkpoint.WriteMetaProperties(fx.fs, dir, meta, time.Now()))
 	}
 	logs, err := storage.Open(t.Context(), storage.Options{
 		FS:        fx.fs,
-		Dirs:      append([]string{"/data"}, moreDirs...),
+		Dirs:      dirs,
 		ConfigFor: fx.configFor,
 		Now:       fx.now,
 	})
@@ -105,8 +112,9 @@ func newFixture(t testing.TB, moreDirs ...string) *fixture {
 		t.Fatal(err)
 	}
 	fx.logs = logs
+	logger := slog.New(slog.NewTextHandler(&fx.warnings, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	fx.m = New(Options{
-		NodeID: self, Logs: logs, Logger: slog.New(slog.DiscardHandler), ReplicaLagTimeMax: 30 * time.Second,
+		NodeID: self, Logs: logs, Logger: logger, ReplicaLagTimeMax: 30 * time.Second,
 		Controller: fx.controller, BrokerEpoch: func() kafka.BrokerEpoch { return fx.m.Image().Broker(self).Epoch },
 	})
 	ctx, cancel := context.WithCancel(context.Background())
@@ -242,6 +250,16 @@ func (fx *fixture) partitionRecord(tp kafka.TopicPartition, replicas ...kafka.No
 func (fx *fixture) create(replicas ...kafka.NodeID) *Replica {
 	fx.t.Helper()
 	fx.apply(fx.topicRecord(events.Topic), fx.partitionRecord(events, replicas...))
+	return fx.replica(events)
+}
+
+// createWith is like create, but lets change modify the partition's record first.
+func (fx *fixture) createWith(change func(p *metadata.PartitionRecord), replicas ...kafka.NodeID) *Replica {
+	fx.t.Helper()
+	topic := fx.topicRecord(events.Topic)
+	p := fx.partitionRecord(events, replicas...)
+	change(p)
+	fx.apply(topic, p)
 	return fx.replica(events)
 }
 
@@ -491,4 +509,100 @@ func (c *fakeController) alterRequests() []*kmsg.AlterPartitionRequest {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return append([]*kmsg.AlterPartitionRequest(nil), c.alters...)
+}
+
+// assignedDirs returns the log directories of the AssignReplicasToDirs requests since the last call.
+func (c *fakeController) assignedDirs() (dirs []kafka.UUID) {
+	synctest.Wait()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, req := range c.assign {
+		for _, dir := range req.Directories {
+			dirs = append(dirs, dir.ID)
+		}
+	}
+	c.assign = nil
+	return dirs
+}
+
+// warnings counts the warnings and errors that a Manager logs.
+type warnings struct{ lines atomic.Int64 }
+
+func (w *warnings) Write(line []byte) (int, error) {
+	w.lines.Add(1)
+	return len(line), nil
+}
+
+// take returns the number of lines since the last call.
+func (w *warnings) take() int64 {
+	synctest.Wait()
+	return w.lines.Swap(0)
+}
+
+// nodes shortens the lists of replicas in tables.
+type nodes = []kafka.NodeID
+
+// firstMs is the timestamp of offset 0 in the results of storedBatch. Each offset adds a millisecond.
+const firstMs = 1000
+
+// storedBatch returns a batch with the offsets [base, end), as the leader of the given epoch has stored it.
+func storedBatch(base, end kafka.Offset, epoch kafka.LeaderEpoch) record.Batch {
+	options := record.NewOptions(base)
+	options.LeaderEpoch = epoch
+	b := record.NewBuilder(options)
+	for offset := base; offset < end; offset++ {
+		b.Append(firstMs+int64(offset), nil, make([]byte, 90))
+	}
+	return b.Build()
+}
+
+// replicate appends a storedBatch that ends at the given offset to a log, as a follower in leader epoch 5 does.
+func (fx *fixture) replicate(l *storage.Log, end kafka.Offset, epoch kafka.LeaderEpoch) {
+	fx.t.Helper()
+	must.Get(l.AppendAsFollower(storedBatch(l.LogEndOffset(), end, epoch), 5))(fx.t)
+}
+
+// failDisk takes the directory of a log offline.
+func (fx *fixture) failDisk(l *storage.Log) {
+	fx.t.Helper()
+	defer fx.fs.Inject(faultfs.Fault{Err: syscall.EIO}).Remove()
+	_, err := l.AppendAsFollower(storedBatch(l.LogEndOffset(), l.LogEndOffset()+1, 9), 9)
+	expectError(fx.t, "append to a failed disk", err, kerr.KafkaStorageError)
+	synctest.Wait()
+}
+
+// runStorage starts the background work of the logs, which notices that a full disk has space again.
+func (fx *fixture) runStorage() {
+	var running sync.WaitGroup
+	running.Go(func() { _ = fx.logs.Run(fx.t.Context()) }) // It ends only with the test.
+	fx.t.Cleanup(running.Wait)
+}
+
+func (fx *fixture) expectOffsets(r *Replica, start, end kafka.Offset) {
+	fx.t.Helper()
+	if l := r.Log(); l.LogStartOffset() != start || l.LogEndOffset() != end {
+		fx.t.Errorf("the log has the offsets [%d, %d), want [%d, %d)", l.LogStartOffset(), l.LogEndOffset(), start, end)
+	}
+}
+
+// withCase runs a subtest with a new fixture in virtual time.
+func withCase(t *testing.T, name string, test func(t *testing.T, fx *fixture), moreDirs ...string) {
+	t.Helper()
+	t.Run(name, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) { test(t, newFixture(t, moreDirs...)) })
+	})
+}
+
+func expect[T any](t testing.TB, what string, got, want T) {
+	t.Helper()
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("%s: got %+v, want %+v", what, got, want)
+	}
+}
+
+func expectError(t testing.TB, what string, got, want error) {
+	t.Helper()
+	if !errors.Is(got, want) {
+		t.Errorf("%s: got the error %v, want %v", what, got, want)
+	}
 }

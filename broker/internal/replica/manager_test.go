@@ -2,6 +2,8 @@ package replica
 
 import (
 	"errors"
+	"fmt"
+	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -13,8 +15,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
@@ -155,6 +161,7 @@ func TestListOffsetResolvesTimestamps(t *testing.T) {
 		const first = 1_700_000_000_000
 		fx.append(r, 10, AcksLeader) // The ten records have the timestamps first, first+1, and so on.
 		fx.append(r, 10, AcksLeader)
+		fx.expectListed(first, kafka.UnknownOffset) // The record at the high watermark is not committed.
 		fx.follow(2, 10)
 		query := func(timestamp int64, replica kafka.NodeID) (OffsetResult, error) {
 			return fx.m.ListOffset(events, OffsetQuery{Timestamp: timestamp, CurrentLeaderEpoch: -1, Replica: replica})
@@ -292,4 +299,104 @@ func TestCoordinatorLogReadsBackAppendedBatches(t *testing.T) {
 			t.Error("Read treated an unreadable log as empty")
 		}
 	})
+}
+
+func TestRaiseMinISRNeverLowersIt(t *testing.T) {
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		second := kafka.TopicPartition{Topic: events.Topic, Partition: 1}
+		fx.apply(fx.topicRecord(events.Topic), fx.partitionRecord(events, 2), fx.partitionRecord(second, self))
+		for _, minISR := range []int{2, 1} {
+			c := defaultConfig()
+			c.MinInSyncReplicas = minISR
+			fx.m.RaiseMinISR([]string{"deleted", events.Topic}, func(string) *config.Topic { return &c })
+			expect(t, "min.insync.replicas", fx.replica(second).Log().Config().MinInSyncReplicas, 2)
+		}
+	})
+}
+
+func TestOnlyTheCurrentRegistrationWithAnOnlineDirectoryIsEligible(t *testing.T) {
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		r := fx.create(self, 2, 3)
+		third := registration(3, 203)
+		third.LogDirs = []kafka.UUID{dirB}
+		fx.apply(third)
+		expect(t, "offline directory", r.isEligible(3, 203), false)
+		for epoch, isCurrent := range map[kafka.BrokerEpoch]bool{-1: true, 0: false, 102: true} {
+			expect(t, fmt.Sprint("eligible in epoch ", epoch), r.isEligible(2, epoch), isCurrent)
+			expect(t, fmt.Sprint("superseded in epoch ", epoch), fx.m.isEpochSuperseded(2, epoch), !isCurrent)
+		}
+	})
+}
+
+func TestReplicaOnAFullDiskIsReportedAsLostWhileOthersCanTakeOver(t *testing.T) {
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		r := fx.create(self, 2)
+		fx.change(metadata.PartitionChangeRecord{ISR: nodes{1}})
+		fx.disk.SetCapacity(0)
+		defer fx.disk.SetCapacity(-1)
+		reject := func() {
+			_, err := produce(r, batch(100), AcksLeader)
+			expectError(t, "append", err, kerr.KafkaStorageError)
+		}
+		reject()
+		expect(t, "assigned as the only member of the ISR", fx.controller.assignedDirs(), nil)
+		fx.change(metadata.PartitionChangeRecord{ISR: nodes{1, 2}})
+		reject()
+		time.Sleep(3 * offlineRetryInterval)
+		expect(t, "assigned", fx.controller.assignedDirs(), []kafka.UUID{kafka.LostDirectory})
+		fx.change(metadata.PartitionChangeRecord{Leader: kafka.NoNode})
+		time.Sleep(offlineRetryInterval)
+		expect(t, "assigned without a leader", fx.controller.assignedDirs(), []kafka.UUID{dirA})
+
+		fx.change(metadata.PartitionChangeRecord{Leader: self})
+		reject()
+		synctest.Wait()
+		fx.disk.SetCapacity(-1)
+		fx.runStorage()
+		time.Sleep(5 * offlineRetryInterval)
+		expect(t, "assigned with space", fx.controller.assignedDirs(), []kafka.UUID{kafka.LostDirectory, dirA})
+		expect(t, "warnings", fx.warnings.take(), 0)
+	})
+}
+
+func TestLogMovesToAnotherDirectoryOnceTheControllerKnows(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		fx := newFixture(t, "/other")
+		fx.apply(&metadata.FeatureLevelRecord{
+			Name: metadata.FeatureMetadataVersion, Level: int16(metadata.MetadataVersion37IV2),
+		})
+		r := fx.create(self)
+		fx.append(r, 3, AcksAll)
+		r.Hold(storage.Backup, 2)
+		expectError(t, "unknown directory", fx.m.AlterLogDir(events, "/unknown"), kerr.LogDirNotFound)
+		must.OK(t, fx.m.AlterLogDir(events, "/other"))
+		time.Sleep(100 * time.Millisecond)
+		expect(t, "assigned", fx.controller.assignedDirs(), []kafka.UUID{dirB})
+		expect(t, "directory before the assignment", r.Log().DirectoryID(), dirA)
+
+		fx.append(r, 2, AcksAll)
+		fx.change(metadata.PartitionChangeRecord{Directories: []kafka.UUID{dirB}})
+		time.Sleep(100 * time.Millisecond)
+		expect(t, "directory", r.Log().DirectoryID(), dirB)
+		fx.expectOffsets(r, 0, 5)
+		expect(t, "high watermark", r.Log().HighWatermark(), 5)
+		expect(t, "hold", r.Log().HeldFrom(storage.Backup), 2)
+
+		// The controller gets the current directory again if a move is canceled.
+		must.OK(t, fx.m.AlterLogDir(events, "/data"))
+		time.Sleep(100 * time.Millisecond)
+		must.OK(t, fx.m.AlterLogDir(events, "/other"))
+		time.Sleep(100 * time.Millisecond)
+		expect(t, "assigned", fx.controller.assignedDirs(), []kafka.UUID{dirB, dirA, dirB})
+	})
+}
+
+func TestOnlyALaterBatchOfAReadMayBeIncomplete(t *testing.T) {
+	first, second := storedBatch(0, 2, 5), storedBatch(2, 4, 5)
+	accept := func(record.Batch) error { return nil }
+	expect(t, "next offset", must.Get(eachBatch(slices.Concat(first, second[:80]), accept))(t), 2)
+	_, err := eachBatch(first[:80], accept)
+	expectError(t, "incomplete first batch", err, io.ErrUnexpectedEOF)
+	_, err = eachBatch(slices.Concat(first, make([]byte, 80)), accept)
+	expect(t, "accepts zeros after a batch", err == nil, false)
 }

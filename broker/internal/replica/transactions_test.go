@@ -2,6 +2,7 @@ package replica
 
 import (
 	"errors"
+	"fmt"
 	"runtime"
 	"strings"
 	"testing"
@@ -13,8 +14,11 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/extension/observed"
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
@@ -124,5 +128,56 @@ func TestFollowerListsActiveProducers(t *testing.T) {
 		if producers, err := fx.m.ActiveProducers(events); err != nil || len(producers) != 1 {
 			t.Fatalf("got %d producers and the error %v, want 1 producer", len(producers), err)
 		}
+	})
+}
+
+// createWithAborted creates a log with an aborted record at offset 0, its marker, a plain record at offset 2, and an
+// open transaction at offset 3. The record at an offset has the timestamp firstMs plus that offset.
+func (fx *fixture) createWithAborted() *Replica {
+	r := fx.create(self)
+	aborted, open := storedBatch(0, 1, 5), storedBatch(3, 4, 5)
+	aborted.SetTransactional(7, 0, 0)
+	open.SetTransactional(8, 0, 0)
+	marker := record.NewEndTxnBatch(record.EndTxnMarker{}, firstMs+1, 7, 0)
+	for _, b := range []record.Batch{aborted, marker, storedBatch(2, 3, 5), open} {
+		must.OK(fx.t, r.AppendInEpoch(b, 5))
+	}
+	return r
+}
+
+func TestLagCountsOnlyRecordsThatAConsumerWouldReceive(t *testing.T) {
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		fx.configure(events.Topic, func(c *config.Topic) { c.RetentionMs = 2000 })
+		r := fx.createWithAborted()
+		age := func(offset int64) time.Duration { return time.Since(time.UnixMilli(firstMs + offset)) }
+		for _, test := range []struct {
+			from      kafka.Offset
+			isolation Isolation
+			unread    int64
+			age       time.Duration
+		}{
+			{0, ReadUncommitted, 0, age(0)},
+			{1, ReadUncommitted, 2, age(2)},
+			{0, ReadCommitted, 2, age(2)},
+			{3, ReadCommitted, 3, age(3)},
+			{9, ReadUncommitted, 4, 0},
+		} {
+			p := r.Observe(test.from, test.isolation)
+			expect(t, "first unread offset", p.Unread, test.unread)
+			expect(t, "its age", p.UnreadAge, test.age)
+			expect(t, "age of the open transaction", p.UnstableAge, age(3))
+			expect(t, "retention", p.Retention.Time, 2*time.Second)
+		}
+		expect(t, "timestamps", fx.m.Timestamps(events, observed.Offsets{0, 1, 4}), observed.Waiting{
+			Committed: observed.Timestamps{0: firstMs + 2, 1: firstMs + 2, 4: observed.NoRecord},
+			Aborted:   observed.Timestamps{0: firstMs},
+		})
+		for limit, want := range map[int]bool{1: false, 2: true} {
+			_, ok := firstVisibleOffset(r.Log(), 0, ReadCommitted, limit)
+			expect(t, fmt.Sprint("known with the limit ", limit), ok, want)
+		}
+		stable := must.Get(r.ReadStable(0, 3, 1<<20))(t)
+		stable.Records.Release()
+		expect(t, "aborted transactions", len(stable.Aborted), 1)
 	})
 }
