@@ -1,14 +1,19 @@
 package delay
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"moldau.dev/moldau/broker/internal/delay/schedule"
 	"moldau.dev/moldau/broker/internal/delay/steadyclock"
@@ -19,6 +24,7 @@ import (
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension"
+	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 	"moldau.dev/moldau/internal/kafka/record"
 	"moldau.dev/moldau/internal/streams/localstore"
 )
@@ -30,6 +36,9 @@ type fixture struct {
 	broker   *replicatest.Broker
 	to       *replica.Replica
 	isPaused bool
+
+	logMu sync.Mutex // logMu guards log.
+	log   strings.Builder
 }
 
 var (
@@ -51,11 +60,63 @@ func withFixture(t *testing.T, test func(*testing.T, *fixture)) {
 func (f *fixture) start(r *replica.Replica) {
 	s := NewService(Options{
 		NodeID: replicatest.NodeID, Replicas: f.broker.Replicas, TopicConfig: f.broker.Config,
-		Clock: steadyclock.New(nil), Logger: slog.New(slog.DiscardHandler),
+		Clock: steadyclock.New(nil), Logger: slog.New(slog.NewTextHandler(f, nil)),
 		OpenDB:   func() (localstore.DB, error) { return localstore.Memory("", nil) },
 		IsPaused: func() bool { return f.isPaused },
 	})
 	f.leader = &leader{partition: newPartition(f.t.Context(), s, r), epoch: kafka.NoLeaderEpoch}
+	s.partitions[r] = f.partition
+}
+
+// restartWith recreates the delay topic with one more setting.
+func (f *fixture) restartWith(name, value string, further ...metadata.Record) {
+	settings := maps.Clone(delaySettings)
+	settings[name] = value
+	f.broker.Apply(&metadata.RemoveTopicRecord{TopicID: replicatest.TopicID("delayed")})
+	f.start(f.broker.Create("delayed", settings, 0, further...))
+}
+
+// secondPartition returns the record that adds partition 1 to a topic.
+func secondPartition(topic string) metadata.Record {
+	self := []kafka.NodeID{replicatest.NodeID}
+	return &metadata.PartitionRecord{
+		TopicID: replicatest.TopicID(topic), PartitionID: 1, Replicas: self, ISR: self, Leader: replicatest.NodeID,
+		Directories: make([]kafka.UUID, 1),
+	}
+}
+
+func (f *fixture) Write(line []byte) (int, error) {
+	f.logMu.Lock()
+	defer f.logMu.Unlock()
+	return f.log.Write(line)
+}
+
+func (f *fixture) wantLogged(text string, times int) {
+	f.t.Helper()
+	f.logMu.Lock()
+	defer f.logMu.Unlock()
+	wantEqual(f.t, "log lines with "+text, strings.Count(f.log.String(), text), times)
+}
+
+func wantEqual[T comparable](t *testing.T, subject string, got, want T) {
+	t.Helper()
+	if got != want {
+		t.Fatalf("%s: got %+v, want %+v", subject, got, want)
+	}
+}
+
+func wantError(t *testing.T, subject string, got, want error) {
+	t.Helper()
+	if !errors.Is(got, want) {
+		t.Fatalf("%s: got the error %v, want %v", subject, got, want)
+	}
+}
+
+func wantMessage(t *testing.T, err error, text string) {
+	t.Helper()
+	if err == nil || !strings.Contains(err.Error(), text) {
+		t.Fatalf("got the error %v, want one with %q", err, text)
+	}
 }
 
 // write appends a record with a delay, or a cancellation if the value is empty.
@@ -196,7 +257,7 @@ func TestNothingIsDeliveredDuringAPauseOrWithoutLeadership(t *testing.T) {
 		f.broker.Elect("delayed", kafka.NoNode)
 		f.runFor(time.Second)
 		f.expect()
-		if status := f.status(true); status.Waiting != 1 || status.OverdueMs < 2000 {
+		if status := f.status(true); status.Waiting != 1 || status.OverdueMs < 2000 || status.OverdueMs > 4000 {
 			t.Errorf("got the status %+v", status)
 		}
 		f.broker.Elect("delayed", replicatest.NodeID)
@@ -233,6 +294,11 @@ func TestRecordsWaitForATargetWithoutLeader(t *testing.T) {
 			t.Error("a replica that does not lead confirms a delivery")
 		}
 		f.broker.Elect("target", replicatest.NodeID)
+		must.OK(t, f.step())
+		wantEqual(t, "waiting records after the delivery", f.status(true).Waiting, 0)
+		must.OK(t, f.step())
+		must.OK(t, f.catchUp(f.replica.Log().LogEndOffset()))
+		wantEqual(t, "the due time with an empty outbox", f.status(true).NextDue, time.Time{})
 		f.runFor(time.Second)
 		f.expect("1")
 	})
@@ -265,6 +331,102 @@ func TestDeliveryContinuesAfterEitherTopicHasLostItsRecords(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestReadOnlyDelayTopicDeliversNothing(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		f.write("a", "1", 0)
+		must.OK(t, f.step())
+		must.OK(t, f.step()) // The record is now in the outbox.
+		frozen := &metadata.MirroredTopic{TopicID: f.replica.TopicID().String(), State: mirrortag.Frozen}
+		f.broker.Apply(f.broker.Replicas.Image().MirroredTopicRecords("delayed", frozen, nil)...)
+		f.broker.Elect("delayed", replicatest.NodeID)
+		f.runFor(time.Second)
+		f.expect()
+	})
+}
+
+func TestDeliveriesFollowTheNumberOfPartitionsOfTheTarget(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		f.broker.Apply(secondPartition("delayed"))
+		f.start(must.Get(f.broker.Replicas.Replica(kafka.TopicPartition{Topic: "delayed", Partition: 1}))(t))
+		f.write("a", "1", 0)
+		f.runFor(time.Second)
+		f.expect("1")
+		f.broker.Apply(secondPartition("target"))
+		f.to = must.Get(f.broker.Replicas.Replica(kafka.TopicPartition{Topic: "target", Partition: 1}))(t)
+		f.write("b", "2", 0)
+		f.runFor(time.Second)
+		f.expect("2")
+		wantEqual(t, "lost records", f.service.Lost.Load(), 0)
+		f.wantLogged("disagree", 0)
+	})
+}
+
+func TestOutboxIsDroppedOnlyIfTheTargetIsAheadAndLacksNothing(t *testing.T) {
+	for result, want := range map[DeliveryResult][]string{
+		{Missing: 1}: {"1"}, {Surplus: 1}: nil, {Missing: 1, Surplus: 1}: {"1"}, {Latest: 1}: {"1"},
+	} {
+		withFixture(t, func(t *testing.T, f *fixture) {
+			f.write("a", "1", 0)
+			must.OK(t, f.step())
+			must.OK(t, f.step())
+			must.OK(t, f.catchUp(f.replica.Log().LogEndOffset()))
+			must.OK(t, f.restart(*f.schedule.Outbox, result))
+			f.runFor(time.Second)
+			f.expect(want...)
+			f.wantLogged("disagree", 1)
+		})
+	}
+}
+
+func TestTargetAppendsNothingAfterAMismatch(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		d := Delivery{To: f.to.TopicPartition(), Batch: batchOf(record.Record{Value: []byte("1")})}
+		d.Sequence = 2
+		wantEqual(t, "the result", must.Get(f.service.Receive(t.Context(), d))(t), DeliveryResult{Missing: 2})
+		f.expect()
+		d.To.Partition++
+		_, err := f.service.Receive(t.Context(), d)
+		wantError(t, "an unknown partition", err, kerr.UnknownTopicOrPartition)
+	})
+}
+
+func TestOverlappingTransactionsDoNotBlockTheLeader(t *testing.T) {
+	for _, isReelected := range []bool{false, true} {
+		withFixture(t, func(t *testing.T, f *fixture) {
+			begin := func(id kafka.ProducerID) {
+				b := batchOf(delayed(nil, []byte("1")))
+				b.SetTransactional(id, 0, 0)
+				must.OK(t, f.replica.AppendInEpoch(b, 0))
+			}
+			begin(1)
+			wantMessage(t, f.step(), "a transaction is open")
+			begin(2)
+			must.OK(t, f.replica.AppendInEpoch(record.NewEndTxnBatch(record.EndTxnMarker{Commit: true}, 0, 1, 0), 0))
+			if !isReelected {
+				must.OK(t, f.step())
+				return
+			}
+			f.broker.Elect("delayed", replicatest.NodeID) // A new leader must apply its whole log.
+			wantMessage(t, f.step(), "a transaction is open")
+		})
+	}
+}
+
+func TestLeaderWaitsUntilItsLogIsReplicated(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		change := metadata.NewPartitionChange(0, 0, f.replica.TopicID())
+		change.Replicas = []kafka.NodeID{replicatest.NodeID, 2}
+		change.ISR = change.Replicas
+		change.Directories = make([]kafka.UUID, 2)
+		f.broker.Apply(change)
+		f.write("a", "1", 0)
+		began := time.Now()
+		time.AfterFunc(pollInterval/2, f.wake.Notify)
+		wantMessage(t, f.step(), "not replicated")
+		wantEqual(t, "the wait", time.Since(began), pollInterval*3/2)
+	})
 }
 
 func TestTargetComparesADeliveryWithItsProducers(t *testing.T) {
@@ -315,6 +477,7 @@ func TestTargetComparesADeliveryWithItsProducers(t *testing.T) {
 func TestProducerIDsAreReservedAndOrderedWithinTheirPartition(t *testing.T) {
 	other := firstProducer(kafka.UUID{1}, 1)
 	id := firstProducer(kafka.UUID{1}, 0)
+	wantEqual(t, "the distance between the sources of two partitions", other-id, 1<<sourceShift)
 	for range 100 {
 		next := successor(id)
 		isOrdered := isLater(next, id) && !isLater(id, next) && !isLater(next, successor(id))
