@@ -184,6 +184,19 @@ func TestOneUserCannotFillTheBuffer(t *testing.T) {
 	})
 }
 
+func TestPressureGrowsGraduallyAndOrdinaryBatchesMayUseTwiceTheBuffer(t *testing.T) {
+	withPipeline(t, func(t *testing.T, p *testPipeline) {
+		const free = testBufferBytes / 3
+		_, pause := p.send(newTestWrite("alice", testBufferBytes-free-writeOverhead))
+		wantEqual(t, "the pause at twice the free bytes", pause.Round(time.Millisecond), maxPause/2)
+		p.send(newTestWrite("bob", free-writeOverhead))
+		wantEqual(t, "the pressure of a full buffer", p.pressureLocked("carol"), 1)
+		large := newTestWrite("bob", testBufferBytes-writeOverhead)
+		wantEqual(t, "room in a full buffer", p.reserve(large, false), true)
+		wantEqual(t, "room at twice the size", p.reserve(newTestWrite("bob", 1), false), false)
+	})
+}
+
 func TestFailedAndLateWritesAreNotUploaded(t *testing.T) {
 	withPipeline(t, func(t *testing.T, p *testPipeline) {
 		failed := newTestWrite("alice", 1)
