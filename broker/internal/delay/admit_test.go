@@ -18,7 +18,6 @@ import (
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
-	"moldau.dev/moldau/internal/kafka/extension"
 	"moldau.dev/moldau/internal/kafka/queueheader"
 	"moldau.dev/moldau/internal/kafka/record"
 )
@@ -111,8 +110,7 @@ func TestAdmissionHasTheTimeAndTheSizeOfDelayedRecords(t *testing.T) {
 		must.OK(t, err)
 		const lengths = 6
 		wantEqual(t, "the admission", got, Admission{time.Now().UnixMilli() + 1, lengths + len("kvdeliver-after1h")})
-		features := []metadata.FeatureRange{{Name: extension.DelayFeature}}
-		f.broker.Apply(&metadata.RegisterBrokerRecord{BrokerID: 2, Features: features})
+		f.broker.Apply(witness(2))
 		wantError(t, "before the clocks are compared", f.admit(b), kerr.NotEnoughReplicas)
 		f.broker.Elect("delayed", kafka.NoNode)
 		wantError(t, "a follower", f.admit(b), kerr.NotLeaderForPartition)

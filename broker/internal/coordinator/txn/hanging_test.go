@@ -8,9 +8,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/coordinator/txn/txnstate"
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/replica/replicatest"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/extension"
 )
 
@@ -95,5 +98,42 @@ func TestPreparedTransactionDoesNotProtectAHangingOne(t *testing.T) {
 		must.Get(f.EndTxn(t.Context(), req, txnstate.Commit))(t)
 		time.Sleep(10 * time.Second)
 		wantEqual(t, "the partition awaits it after the commit", f.AwaitsSecondPhase(local), false)
+	})
+}
+
+func TestLateTransactionIsReported(t *testing.T) {
+	withFixture(t, "", func(t *testing.T, f *fixture) {
+		f.configure(func(c *config.TransactionSettings) {
+			c.TransactionAbortTimedOutCleanupInterval = 2 * time.Minute
+		})
+		time.Sleep(3 * time.Minute) // The scans slow down to one per minute.
+		f.produce(writer)
+		time.Sleep(time.Minute + f.opts.Config().TransactionMaxTimeout + lateTransactionMargin)
+		wantEqual(t, "late partitions at the limit", f.Stats.LatePartitions.Load(), 0)
+		f.wantLogged("open for", 0)
+		time.Sleep(2 * time.Minute)
+		wantEqual(t, "late partitions", f.Stats.LatePartitions.Load(), 1)
+		f.wantLogged("could not be queried", 2)
+		f.serveListing(listingOf(remoteID, txnstate.Ongoing, 5, local))
+		time.Sleep(time.Minute)
+		f.wantLogged("could not be queried", 2)
+		f.wantLogged("longer than transaction.max.timeout.ms", 1)
+	})
+}
+
+func TestScansAreMoreFrequentAfterARelevantElection(t *testing.T) {
+	withFixture(t, "", func(t *testing.T, f *fixture) {
+		s := &Service{opts: f.opts, elected: make(chan struct{}, 1)}
+		check := func(name string, change metadata.Record, want int) {
+			s.signalElections(f.apply(change))
+			wantEqual(t, "the speedup after "+name, s.waitForScan(t.Context(), 0), want)
+		}
+		check("a local election", election(local, self), maxSpeedup)
+		check("a remote election", election(remote, other), 0)
+		check("a coordinator's election", election(f.runtime.PartitionOf(remoteID), other), maxSpeedup)
+		check("a deletion", &metadata.RemoveTopicRecord{TopicID: replicatest.TopicID("data")}, 0)
+		f.configure(func(c *config.TransactionSettings) { c.TransactionPartitionVerificationEnable = false })
+		check("an election without verification", election(f.runtime.PartitionOf(remoteID), other), 0)
+		wantEqual(t, "the speedup after a scan", s.waitForScan(t.Context(), maxSpeedup), maxSpeedup-1)
 	})
 }

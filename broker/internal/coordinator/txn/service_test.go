@@ -12,6 +12,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/coordinator"
 	"moldau.dev/moldau/broker/internal/coordinator/txn/txnstate"
+	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -113,6 +114,26 @@ func TestMarkersAreResentUntilEveryPartitionHasOne(t *testing.T) {
 				[]kafka.TopicPartition{remote, remote, leaderless})
 			wantEqual(t, "the unmarked partitions", len(must.Get(f.Describe(t.Context(), localID))(t).Partitions), 0)
 			wantEqual(t, "pending markers", f.Stats.Leaderless.Load()+f.Stats.Ending.Load(), 0)
+		})
+	}
+}
+
+func TestConnectionToAFencedOrRemovedBrokerIsClosed(t *testing.T) {
+	for name, test := range map[string]struct {
+		change metadata.Record
+		want   int32
+	}{
+		"unrelated": {election(local, self), 1},
+		"fenced":    {&metadata.FenceBrokerRecord{BrokerID: other}, 2},
+		"removed":   {&metadata.UnregisterBrokerRecord{BrokerID: other}, 2},
+	} {
+		withFixture(t, name, func(t *testing.T, f *fixture) {
+			server := serve(f, func(*kmsg.WriteTxnMarkersRequest) kmsg.Response { return nil })
+			must.Get(f.EndTxn(t.Context(), f.begin(remote), txnstate.Commit))(t)
+			time.Sleep(time.Second)
+			f.apply(test.change)
+			time.Sleep(time.Second)
+			wantEqual(t, "connections", server.Accepted.Load(), test.want)
 		})
 	}
 }

@@ -136,6 +136,30 @@ func TestFailedForwardingReportsWhetherTheBatchMayHaveBeenAppended(t *testing.T)
 	})
 }
 
+func TestForwardingEndsAfterATimeoutOrWhenTheLeaderIsFenced(t *testing.T) {
+	for name, test := range map[string]struct {
+		change metadata.Record
+		want   time.Duration
+	}{
+		"alive":   {registration(3), callTimeout},
+		"fenced":  {&metadata.FenceBrokerRecord{BrokerID: other, BrokerEpoch: 1}, time.Second},
+		"removed": {&metadata.UnregisterBrokerRecord{BrokerID: other, BrokerEpoch: 1}, time.Second},
+	} {
+		withFixture(t, name, func(t *testing.T, f *fixture) {
+			f.serve(func(ctx context.Context, _ []byte) ([]byte, error) {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			})
+			r, began, result := f.create("a", other, self), time.Now(), make(chan error)
+			go func() { result <- f.produce(writeTo(r, "1")) }()
+			time.Sleep(time.Second)
+			f.apply(test.change)
+			wantError(t, "the write", <-result, kerr.RequestTimedOut)
+			wantEqual(t, "the time", time.Since(began), test.want)
+		})
+	}
+}
+
 func TestLeaderAcceptsCallsOnlyInItsEpoch(t *testing.T) {
 	withFixture(t, "", func(t *testing.T, f *fixture) {
 		led, followed := f.create("a", self), f.create("b", other, self)
