@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
@@ -183,4 +185,32 @@ func TestFirstSharedOffsetDecidesWhetherTopicsAreRelated(t *testing.T) {
 			t.Errorf("%s: got %d, want %d", name, got, test.want)
 		}
 	}
+}
+
+func TestOnlyPlausibleOffsetsOfTheSourceAreAccepted(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		c.addPair("a", "", "")
+		source := must.Get(c.east.source.describe(t.Context(), nil))(t)
+		for offset, isAccepted := range map[int64]bool{-1: false, 0: true, maxOffset: true, maxOffset + 1: false} {
+			onResponse(c.source, func(r *kmsg.ListOffsetsResponse) {
+				r.Topics[0].Partitions = []kmsg.ListOffsetsResponseTopicPartition{{Partition: 9}, {Offset: offset}}
+			})
+			p := source.locate(&probe{tp: kafka.TopicPartition{Topic: "a"}}, kafka.UUID{}.String())
+			leader{client: c.east.source.lookups}.listOffsets(t.Context(), []*probe{p}, replica.LatestTimestamp)
+			expect(t, fmt.Sprint("offset ", offset), p.err == nil, isAccepted)
+		}
+	})
+}
+
+func TestLeaderEpochsAreComparedOnlyIfTheSourceHasThem(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		r, source := c.addPair("a", "@0 a @4 b", "@0 a b")
+		must.Get(c.east.source.describe(t.Context(), nil))(t)
+		for epoch, want := range map[kafka.LeaderEpoch]int{0: 1, kafka.NoLeaderEpoch: 2} {
+			p := newProbe(r, route{topicID: source.id, epoch: epoch}, 2)
+			leader{client: c.east.source.lookups}.compare(t.Context(), []*probe{p})
+			must.OK(t, p.err)
+			expect(t, fmt.Sprint("epoch ", epoch), p.common, want)
+		}
+	})
 }

@@ -2,8 +2,10 @@ package mirror
 
 import (
 	"errors"
+	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -12,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"pgregory.net/rapid"
 
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/proptest"
 	"moldau.dev/moldau/internal/base/verdict"
 	"moldau.dev/moldau/internal/kafka"
@@ -115,4 +118,104 @@ func TestOnlyReplicatedRecordsDateTheLag(t *testing.T) {
 			t.Errorf("after %+v, the lag is dated by the log up to offset %d", step, r.committed.end)
 		}
 	}
+}
+
+func TestOtherReplicasOfTheSourceConfirmItsLeader(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		c.source.brokers = []int32{0, 1}
+		c.source.put("a", "@0")
+		c.source.put("newer", "@1")
+		must.Get(c.east.source.describe(t.Context(), nil))(t)
+		const unreachable = 9
+		for name, test := range map[string]struct {
+			topic    string
+			epoch    kafka.LeaderEpoch
+			isr      []kafka.NodeID
+			want     verdict.Result
+			hasDoubt bool
+		}{
+			"a follower agrees": {"a", 0, []kafka.NodeID{0, 1}, verdict.Proven, false},
+			"a majority agrees": {"a", 0, []kafka.NodeID{0, unreachable, 1}, verdict.Proven, true},
+			"no majority":       {"a", 0, []kafka.NodeID{0, unreachable}, verdict.Unknown, true},
+			"a newer epoch":     {"newer", 0, []kafka.NodeID{0, 1}, verdict.Disproven, true},
+			"no epochs":         {"a", kafka.NoLeaderEpoch, []kafka.NodeID{0, unreachable}, verdict.Proven, false},
+		} {
+			p := &probe{tp: kafka.TopicPartition{Topic: test.topic}, route: route{epoch: test.epoch}, isr: test.isr}
+			c.east.source.requireLeaders(t.Context(), []*probe{p})
+			expect(t, name, []any{p.isLeader.Result, p.hasDoubt, p.err == nil},
+				[]any{test.want, test.hasDoubt, test.want == verdict.Proven})
+		}
+	})
+}
+
+func TestComparisonOfKeysFindsErasedRecordsAndNeededTombstones(t *testing.T) {
+	const none, unknown = -1, -2
+	withCluster(t, func(t *testing.T, c *cluster) {
+		for name, test := range map[string]struct {
+			local, source string
+			erased        int
+			needed        []int64
+		}{
+			"equal":             {"a b", "a b", none, nil},
+			"newer-value":       {"a b", "_ b a=w", none, nil},
+			"tombstones":        {"a b", "_ _ b= c= a=", none, []int64{2, 4}},
+			"copied-tombstone":  {"a a=", "_ a=", none, nil},
+			"removed-tombstone": {"a a= b", "_ _ b", none, nil},
+			"erased-first":      {"a b c", "_ _ c", 0, nil},
+			"erased-last":       {"a b", "a _ c", 1, nil},
+			"retention":         {"a b", "_ | b", none, nil},
+			"aborted":           {"7:a abort7 b", "_ _ b", none, nil},
+			"aborted-in-open":   {"7:a 8:b abort8 c", "7:a _ _ c commit7", none, []int64{4}},
+			"aborted-later":     {"a 7:b", "a _ abort7", none, []int64{2}},
+			"committed-later":   {"a 7:b", "a 7:b 8:c commit8 7:d commit7", none, []int64{5}},
+			"erased-commit":     {"a _ 7:b", "a _ _ commit7", 2, nil},
+			"erased-markers":    {"7:a 8:b", "_ _ a b", 0, nil},
+			"open":              {"a 7:b", "a 7:b", unknown, nil},
+		} {
+			r, _ := c.addPair(name, test.local, test.source)
+			keys, needed := c.east.compareKeys(t.Context(), &partition{replica: r})
+			erased := none
+			if keys.Result == verdict.Unknown {
+				erased = unknown
+			}
+			fmt.Sscanf(keys.Reason, "the source has removed the record at offset %d", &erased)
+			expect(t, name+" "+keys.Reason, []any{erased, needed}, []any{test.erased, test.needed})
+		}
+	})
+}
+
+func TestComparisonOfKeysFollowsASourceThatChanges(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		r, source := c.addPair("a", "a b", "")
+		c.source.hasShortFetches = true
+		for _, test := range []struct {
+			before, after string
+			want          verdict.Result
+		}{{"_ b", "_ b a=w", verdict.Proven}, {"a b", "a b | c", verdict.Unknown}} {
+			source.fakeLog = parseLog(test.before)
+			onResponse(c.source, func(*kmsg.FetchResponse) { source.fakeLog = parseLog(test.after) })
+			keys, _ := c.east.compareKeys(t.Context(), &partition{replica: r})
+			expect(t, test.after, keys.Result, test.want)
+		}
+	})
+}
+
+func TestFailedComparisonOfKeysKeepsWhatWasWatched(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		r, source := c.addPair("a", "a", "_ a=")
+		p := &partition{replica: r, deletes: deleteWatch{lowestRetention: time.Second, needed: []int64{7}}}
+		compare := func() {
+			p.deletes.check = keysWanted
+			c.east.startKeyCheck(t.Context(), p)
+			c.east.goroutines.Wait()
+		}
+		expect(t, "before an attempt", p.deletes.pendingError(), errComparingKeys)
+		source.errorCode = kerr.TopicAuthorizationFailed.Code
+		compare()
+		expect(t, "after a failure", []any{p.deletes.lowestRetention, p.deletes.needed}, "[1s [7]]")
+		expect(t, "the reason is shown", strings.Contains(p.deletes.pendingError().Error(), "AUTHORIZATION"), true)
+		source.errorCode = 0
+		compare()
+		expect(t, "after a proof", []any{p.deletes.lowestRetention, p.deletes.needed}, "[24h0m0s [1]]")
+	})
 }

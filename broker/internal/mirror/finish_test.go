@@ -3,6 +3,8 @@ package mirror
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"moldau.dev/moldau/broker/internal/coordinator/group"
 	"moldau.dev/moldau/broker/internal/metadata"
@@ -99,5 +101,66 @@ func TestFailoverReportsTheTransactionsThatItMayHaveCut(t *testing.T) {
 	}
 	if !slices.Equal(outcome.UncertainProducers, []int64{2, 4, 9}) {
 		t.Errorf("got the uncertain producers %v", outcome.UncertainProducers)
+	}
+}
+
+func TestFailoverGoesOnAfterItsTimeoutButATruncationWaits(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		finish := func(name string, isOverdue bool, want string) {
+			t.Helper()
+			isDone, err := c.east.finish(t.Context(), isOverdue)
+			expect(t, name, []any{isDone, err != nil, c.stateOf("a"), c.stateOf("b"), c.stateOf("slow")}, want)
+		}
+		c.addTopic("a", mirrortag.Stopping, "a 7:b")
+		c.addTopic("b", mirrortag.Truncating, "a")
+		c.setState("b", &metadata.MirrorDetails{TruncateTo: []kafka.Offset{1}}, func(*metadata.MirroredTopic) {})
+		c.addTopic("slow", mirrortag.Stopping, "")
+		c.apply(election("slow", kafka.NoNode))
+		finish("a slow topic", false, "[false false stopping truncating stopping]")
+		c.groups.limitErr = errOmitted
+		finish("unchecked offsets", true, "[false false stopped truncating stopping]")
+		finish("only a truncation is ready", true, "[false true stopped truncating stopping]")
+		c.apply(election("slow", c.opts.NodeID))
+		finish("unchecked offsets before the timeout", false, "[false true stopped truncating stopping]")
+		c.groups.limitErr = nil
+		finish("all are ready", false, "[false false stopped mirroring stopped]")
+		finish("nothing is left", false, "[true false stopped mirroring stopped]")
+
+		report := must.Get(c.Report(t.Context(), wholeMirror))(t)
+		expect(t, "stored report", []any{report[0].State, report[0].Partitions[0].End, report[0].Aborted},
+			[]any{mirrortag.Stopped, 2, []mirrortag.Transaction{{ProducerID: 7, FirstOffset: 1}}})
+		expect(t, "current report", []any{report[1].State, report[1].ExceedsRetention}, "[mirroring true]")
+	})
+}
+
+func TestFinisherShowsItsObstacleUntilItSucceeds(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		c.addTopic("a", mirrortag.Stopping, "")
+		c.addTopic("b", mirrortag.Truncating, "")
+		c.addTopic("c", mirrortag.Frozen, "")
+		c.failController(errOmitted)
+		c.east.goroutines.Go(func() { c.east.runFinisher(t.Context()) })
+		synctest.Wait()
+		for _, topic := range c.describe().Topics {
+			expect(t, topic.Name+" has an error", topic.Error != "", topic.State != mirrortag.Frozen)
+		}
+		c.failController(nil)
+		time.Sleep(time.Second)
+		expect(t, "states", []any{c.stateOf("a"), c.stateOf("b"), c.east.obstacle.Load()}, "[stopped mirroring <nil>]")
+	})
+}
+
+func TestOutcomeIsLimitedAndShowsAHalt(t *testing.T) {
+	partitions := make([]PartitionStatus, maxCommittedIn+2)
+	for i := range partitions {
+		partitions[i].Commits = []producerstate.Commit{{Epoch: 1}}
+	}
+	partitions[0].Open = []producerstate.Entry{{}}
+	for halt, want := range map[mirrortag.Halt]int64{"": 5, mirrortag.Diverged: 0} {
+		partitions[1].Halt = halt
+		status := statusWith(t, mirrortag.Stopping, nil, partitions...)
+		status.sync.SyncedAtMs = 5
+		o := newReporter("east", status).outcome(status.image.Topic("a"))
+		expect(t, string(halt), []any{o.SyncedAtMs, len(o.Aborted[0].CommittedIn)}, []any{want, maxCommittedIn})
 	}
 }

@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"errors"
+	"fmt"
 	"log/slog"
 	"testing"
 
@@ -64,3 +65,22 @@ func haltOf(err error) mirrortag.Halt {
 	}
 	return ""
 }
+
+// expect compares the printed forms of two values, so that a nil list equals an empty one.
+func expect(t *testing.T, name string, got, want any) {
+	t.Helper()
+	if got, want := fmt.Sprintf("%+v", got), fmt.Sprintf("%+v", want); got != want {
+		t.Errorf("%s: got %s, want %s", name, got, want)
+	}
+}
+
+// expectError checks that an error matches another one, which may be nil.
+func expectError(t *testing.T, name string, got, want error) {
+	t.Helper()
+	if !errors.Is(got, want) {
+		t.Errorf("%s: got the error %v, want %v", name, got, want)
+	}
+}
+
+// errorOf returns the second result of a call.
+func errorOf[T any](_ T, err error) error { return err }

@@ -2,6 +2,8 @@ package mirror
 
 import (
 	"errors"
+	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"testing"
@@ -12,6 +14,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/verdict"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
@@ -101,6 +104,8 @@ func TestLogPassesAHoleOnlyIfItHasHeldNoNeededTombstone(t *testing.T) {
 		"a retention that was lower":  {func(p *partition) { p.deletes.lowestRetention = time.Second }, retried},
 		"a needed offset in the hole": {func(p *partition) { p.deletes.needed = []int64{1} }, retried},
 		"a needed offset was removed": {func(p *partition) { p.deletes.needed = []int64{3, 4} }, retried},
+		"a lag from the watch on":     {func(p *partition) { p.deletes.since = ago(30) }, ""},
+		"the first offset is needed":  {func(p *partition) { p.deletes.needed = []int64{3} }, ""},
 		"the needed offsets remain":   {func(p *partition) { p.deletes.needed = []int64{0, 3, 5, 6} }, ""},
 		"an erased key": {
 			func(p *partition) { p.deletes.keys = verdict.Disprove(ago(1), "erased") }, mirrortag.MissedDeletes,
@@ -186,14 +191,17 @@ func TestEmptyLogMissesRecordsOnlyIfItHasBegunAtOffsetZero(t *testing.T) {
 func TestReplacedTaskDoesNothing(t *testing.T) {
 	current := newTask(t, nil)
 	replaced := *current
+	current.isCopying = true
 	step := func() error { return errOmitted }
 	if err := replaced.do(step); !errors.Is(err, errReplaced) {
 		t.Errorf("a replaced task returns %v", err)
 	}
+	expect(t, "the current task is copying", current.isCopying, true)
 	current.epoch--
 	if err := current.do(step); !errors.Is(err, errReplaced) {
 		t.Errorf("a task of an earlier leader epoch returns %v", err)
 	}
+	expect(t, "the outdated task is copying", current.isCopying, false)
 }
 
 func TestHaltOutlastsItsLeader(t *testing.T) {
@@ -214,6 +222,9 @@ func TestHaltOutlastsItsLeader(t *testing.T) {
 	if second.durable.Halt != mirrortag.Recreated || !second.durable.HasDiverged {
 		t.Errorf("the next leader has the state %+v", second.durable)
 	}
+	first.durable = metadata.MirroredPartition{Halt: mirrortag.MissedDeletes}
+	first.load(localEpoch+1, func() (none metadata.MirrorDetails) { return none })
+	expect(t, "a halt that is not stored yet", first.durable.Halt, mirrortag.MissedDeletes)
 	second.liftHalt()
 	second.load(localEpoch, details)
 	if second.durable.Halt != "" {
@@ -246,4 +257,58 @@ func TestLogIsCompleteOnlyAsOfTheLastConfirmationOfTheSourcesLeader(t *testing.T
 			t.Errorf("%s: complete at %d, want %d", name, status.CompleteAtMs, test.wantMs)
 		}
 	}
+}
+
+func TestLagIsKnownOnlyWhileAConfirmedLeaderResponds(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		r := newTask(t, nil, 3).replica
+		ago := func(d time.Duration) time.Time { return time.Now().Add(-d) }
+		for name, test := range map[string]struct {
+			change func(*task)
+			want   any // This is the lag, or a part of the error.
+		}{
+			"behind since the start": {func(*task) {}, mirrortag.Lag{Records: 2, Ms: 9000}},
+			"behind since a record": {
+				func(t *task) { t.noteWritten(ago(time.Second).UnixMilli()) }, mirrortag.Lag{Records: 2, Ms: 1000},
+			},
+			"no timestamps": {func(t *task) { t.noteWritten(0) }, mirrortag.Lag{Records: 2, Ms: 9000}},
+			"complete":      {func(t *task) { t.sourceEnd = 1 }, mirrortag.Lag{}},
+			"starting":      {func(t *task) { t.isCopying = false }, mirrortag.UnknownLag},
+			"failed":        {func(t *task) { t.err = errOmitted }, "lacks the partition"},
+			"silent":        {func(t *task) { t.worker.waitingSinceMs.Add(-1) }, "does not respond"},
+			"unconfirmed":   {func(t *task) { t.isLeader.AtMs-- }, "not confirmed"},
+			"a quota with a lag": {
+				func(t *task) { t.worker.isThrottled.Store(true) }, mirrortag.Lag{Records: 2, Ms: 9000},
+			},
+			"a quota without a lag": {func(t *task) {
+				t.worker.isThrottled.Store(true)
+				t.sourceEnd = 1
+			}, "quota"},
+		} {
+			p := &partition{
+				mirror: &mirror{started: ago(9 * time.Second)}, replica: r, isCopying: true, sourceEnd: 3,
+				isLeader: verdict.Prove(ago(confirmationLifetime)),
+			}
+			p.task = &task{partition: p, worker: new(worker)}
+			p.task.worker.waitingSinceMs.Store(ago(silenceLimit).UnixMilli())
+			test.change(p.task)
+			status := mirrortag.Partition{Lag: mirrortag.UnknownLag}
+			p.describe(&status)
+			if text, isError := test.want.(string); !isError {
+				expect(t, name, status.Lag, test.want)
+			} else if !strings.Contains(status.Error, text) || status.Lag != mirrortag.UnknownLag {
+				t.Errorf("%s: got %+v", name, status)
+			}
+		}
+	})
+}
+
+func TestOffsetsOfOneAppendFitIntoASegment(t *testing.T) {
+	task := newTask(t, nil, 3)
+	first := batchAt(1, 3, "a")
+	for offset, batches := range map[kafka.Offset]int{1 + math.MaxInt32: 2, 2 + math.MaxInt32: 1} {
+		size := must.Get(task.checkBatches(slices.Concat(first, batchAt(offset, 3, "a")), true))(t)
+		expect(t, fmt.Sprint("offset ", offset), size, batches*len(first))
+	}
+	expect(t, "the highest offset", must.Get(task.checkBatches(batchAt(maxOffset, 3, "a"), true))(t), len(first))
 }

@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"fmt"
 	"maps"
 	"testing"
 	"time"
@@ -9,6 +10,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
@@ -99,5 +101,54 @@ func TestCopyKeepsRecordsAsLongAsTheSourceDoes(t *testing.T) {
 	var problems []problem
 	if got := s.translateConfigs(source, defaults, true, &problems); !maps.Equal(got, want) || len(problems) != 1 {
 		t.Errorf("got %v and the problems %+v, want %v and one problem", got, problems, want)
+	}
+}
+
+func TestMetadataOfTheSourceIsChecked(t *testing.T) {
+	type partition = kmsg.MetadataResponseTopicPartition
+	one, two := []int32{1}, []int32{1, 2}
+	for name, test := range map[string]struct {
+		partition         partition
+		isValid, hasDoubt bool
+	}{
+		"one replica":          {partition{Replicas: one, ISR: one}, true, false},
+		"two replicas":         {partition{Replicas: two, ISR: two}, true, false},
+		"only the leader":      {partition{Replicas: two, ISR: one}, true, true},
+		"no epoch":             {partition{Replicas: two, ISR: two, LeaderEpoch: -1}, true, true},
+		"a negative partition": {partition{Partition: -1}, false, false},
+		"a missing partition":  {partition{Partition: 1}, false, false},
+	} {
+		topic := newSourceTopic(&kmsg.MetadataResponseTopic{Partitions: []partition{test.partition}})
+		p := (&topology{topics: map[string]*sourceTopic{"": topic}}).locate(new(probe), "")
+		expect(t, name, []any{p.err == nil, p.hasDoubt}, []any{test.isValid, test.hasDoubt})
+	}
+}
+
+func TestOnlyNewTopicsTakeTheSourcesTierSettings(t *testing.T) {
+	static, _, err := config.Load(config.Sources{Defaults: config.Defaults()})
+	must.OK(t, err)
+	static.Broker.Store.Enabled = true
+	s := &Service{opts: Options{Config: static}}
+	const override = kmsg.ConfigSourceDynamicTopicConfig
+	const tier, queue = "remote.storage.enable", "moldau.queue.enable"
+	for _, test := range []struct {
+		key, disklessDefault string
+		from                 kmsg.ConfigSource
+		isNew                bool
+		want                 []string
+	}{
+		{tier, "true", override, true, []string{tier}},
+		{tier, "false", override, false, nil},
+		{tier, "false", kmsg.ConfigSourceDefaultConfig, true, nil},
+		{queue, "true", override, true, []string{"diskless.enable", queue}},
+		{queue, "true", override, false, []string{queue}},
+		{queue, "false", override, true, []string{queue}},
+	} {
+		source := &kmsg.DescribeConfigsResponseResource{
+			Configs: configsFrom(test.from, map[string]string{test.key: "true"}),
+		}
+		defaults := map[string]string{"diskless.enable": test.disklessDefault}
+		got := s.translateConfigs(source, defaults, test.isNew, new([]problem))
+		expect(t, fmt.Sprint(test), sorts.SortedKeys(got), test.want)
 	}
 }

@@ -1,14 +1,18 @@
 package mirror
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka/acl"
+	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 )
 
 func TestCopiedACLsCoverOnlyTheMirror(t *testing.T) {
@@ -31,4 +35,46 @@ func TestCopiedACLsCoverOnlyTheMirror(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
+}
+
+func TestACLsAreCopiedInFullRoundsAndForNewTopics(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		c.opts.Config.Broker.HasAuthorizer = true
+		c.addPair("a", "", "")
+		var errorCode int16
+		reads := 0
+		onResponse(c.source, func(r *kmsg.DescribeACLsResponse) {
+			reads++
+			r.ErrorCode = errorCode
+			r.Resources = []kmsg.DescribeACLsResponseResource{{
+				ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: acl.Wildcard, ResourcePatternType: acl.Literal,
+				ACLs: []kmsg.DescribeACLsResponseResourceACL{{
+					Principal: "User:u", Host: acl.Wildcard, Operation: kmsg.ACLOperationRead,
+					PermissionType: kmsg.ACLPermissionTypeAllow,
+				}},
+			}}
+		})
+		check := func(name string, isFull bool, want string) {
+			t.Helper()
+			problems := len(c.round(isFull).problems)
+			var names []string
+			for r := range c.image().ACLs() {
+				names = append(names, r.Binding().Name)
+			}
+			slices.Sort(names)
+			expect(t, name, fmt.Sprintf("%d reads, %d problems, %v", reads, problems, names), want)
+		}
+		check("not requested", true, "0 reads, 0 problems, []")
+		c.define(func(m *metadata.Mirror) { m.Spec.ACLs = true })
+		check("all topics", true, "1 reads, 0 problems, [*]")
+		c.define(func(m *metadata.Mirror) {
+			m.Spec.Topics = mirrortag.Filter{Include: []string{"."}, Exclude: []string{"x"}}
+		})
+		check("some topics", true, "2 reads, 0 problems, [a]")
+		check("a short round", false, "2 reads, 0 problems, [a]")
+		c.source.put("b", "")
+		check("a new topic", false, "3 reads, 0 problems, [a b]")
+		errorCode = kerr.ClusterAuthorizationFailed.Code
+		check("no permission", true, "4 reads, 1 problems, [a b]")
+	})
 }

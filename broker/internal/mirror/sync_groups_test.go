@@ -1,17 +1,24 @@
 package mirror
 
 import (
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/coordinator/group"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/config"
 	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 )
 
@@ -99,4 +106,207 @@ func TestSplitKeepsEveryOffsetAndLimitsEachCall(t *testing.T) {
 	if !maps.Equal(got, want) {
 		t.Errorf("got %v offsets, want %v", got, want)
 	}
+}
+
+func at(topic string, offset int64) map[string]int64 { return map[string]int64{topic: offset} }
+
+func TestRoundImportsTheChangedOffsetsOfTheSelectedGroups(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		c.define(func(m *metadata.Mirror) {
+			m.Spec.Groups.Exclude = []string{"excluded"}
+			m.Spec.Topics.Include = []string{"a"}
+		})
+		c.addPair("a", "", "a b c")
+		c.source.put("other", "")
+		denied := kerr.TopicAuthorizationFailed.Code
+		c.source.groups = map[string]*fakeGroup{
+			"g": {offsets: at("a", 0)}, "h": {offsets: at("a", 2)}, "excluded": {offsets: at("a", 1)},
+			"unused": {offsets: at("a", -1)}, "starting": {members: []string{"a"}},
+			"elsewhere":        {offsets: at("other", 1)},
+			"denied":           {offsets: at("a", 1), partitionCode: denied},
+			"denied-elsewhere": {offsets: at("other", 1), partitionCode: denied},
+			"finished":         {isShare: true, offsets: at("a", 1)},
+			"unfinished":       {isShare: true, offsets: at("a", 1), lag: 1},
+		}
+		c.copyFor(0)
+		c.groups.loading = []error{kerr.CoordinatorLoadInProgress, kerr.CoordinatorLoadInProgress}
+		r := c.round(true)
+		var read []string
+		for _, g := range r.groups {
+			read = append(read, g.Group.Group)
+		}
+		expect(t, "groups", read, "[denied elsewhere finished g h starting unfinished]")
+		expect(t, "imported", c.groups.imported, "[finished@3 g@0 h@2 unfinished@1]")
+		expect(t, "problems", effectsOf(r), map[string]effect{"denied": blocks})
+		status := c.describe().Sync
+		expect(t, "status", []any{status.Groups, status.OffsetsAhead, status.Unselected.Groups}, "[4 false [excluded]]")
+		c.groups.imported = nil
+		c.source.groups["h"].offsets = at("a", 3)
+		c.round(false)
+		expect(t, "imported by a short round", c.groups.imported, "[h@3]")
+		c.groups.imported = nil
+		c.round(true)
+		expect(t, "imported by a full round", len(c.groups.imported), 4)
+	})
+}
+
+func TestRoundIsCurrentUnlessAnImportFailsTemporarily(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		c.addPair("a", "", "a")
+		c.source.groups = map[string]*fakeGroup{"g": {offsets: at("a", 1)}, "h": {offsets: at("a", 1)}}
+		c.copyFor(0)
+		check := func(name string, isCurrent bool, want map[string]effect) {
+			t.Helper()
+			c.east.syncStatus.Store(new(mirrortag.SyncStatus))
+			expect(t, name, effectsOf(c.round(true)), want)
+			expect(t, name+" is current", c.east.syncStatus.Load().SyncedAtMs != 0, isCurrent)
+		}
+		for _, test := range []struct {
+			err       error
+			isCurrent bool
+			want      map[string]effect
+		}{
+			{group.ErrRunsOnlyLocally, true, map[string]effect{"h": blocks}},
+			{group.ErrNoLongerMirrored, false, map[string]effect{"h": blocks}},
+			{group.ErrUsedLocally, true, map[string]effect{"g": concernsConsumers, "h": blocks}},
+			{errOmitted, false, map[string]effect{"g": delays, "h": blocks}},
+		} {
+			c.groups.failures = map[string]error{"g": test.err, "h": kerr.InvalidGroupID}
+			check(test.err.Error(), test.isCurrent, test.want)
+		}
+		c.groups.failures = nil
+		c.round(false)
+		expect(t, "repeated imports", c.groups.imported, "[g@1 h@1]")
+		c.apply(election(kafka.ConsumerOffsetsTopic, kafka.NoNode))
+		check("no coordinator", false, map[string]effect{"g": delays, "h": delays})
+		onResponse(c.source, func(r *kmsg.ListGroupsResponse) { r.ErrorCode = kerr.GroupAuthorizationFailed.Code })
+		_, err := c.east.syncer.runRound(t.Context(), true, nil)
+		expectError(t, "no list", err, kerr.GroupAuthorizationFailed)
+	})
+}
+
+func TestOffsetsWaitForTheRecordsThatCanStillArrive(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		c.addPair("a", "", "a")
+		c.addTopic("deleted", mirrortag.Mirroring, "")
+		c.source.groups = map[string]*fakeGroup{"g": {offsets: at("a", 1)}}
+		check := func(name string, awaited func(string) bool, waits, isAhead bool) {
+			t.Helper()
+			began := time.Now()
+			must.Get(c.east.syncer.runRound(t.Context(), false, awaited))(t)
+			expect(t, name, []any{time.Since(began) >= recordsTimeout, c.east.syncStatus.Load().OffsetsAhead},
+				[]any{waits, isAhead})
+		}
+		c.copyFor(0)
+		check("a deleted topic", nil, false, false)
+		c.addPair("halted", "a b", "a")
+		c.copyFor(0)
+		check("a halted topic", nil, false, true)
+		c.addPair("0-behind", "", "a")
+		c.source.groups["g"].offsets = map[string]int64{"0-behind": 1, "a": 0}
+		c.east.syncStatus.Store(new(mirrortag.SyncStatus))
+		check("another topic is awaited", selector([]string{"a"}), false, true)
+		expect(t, "partial import", []any{c.groups.imported, c.east.syncStatus.Load().SyncedAtMs}, "[[g@0 g@1] 0]")
+		check("a topic that is behind", nil, true, true)
+	})
+}
+
+func TestShareGroupTakesTheSourcesSettingsUnlessItRunsHere(t *testing.T) {
+	const key = "share.isolation.level"
+	withCluster(t, func(t *testing.T, c *cluster) {
+		c.addPair("a", "", "a")
+		c.addTopic("local", "", "")
+		c.source.groups = map[string]*fakeGroup{"a-consumer": {offsets: at("a", 0)}}
+		for name := range strings.FieldsSeq("new known copy own-copy runs-here configured failing reads-local") {
+			c.source.groups[name] = &fakeGroup{
+				isShare: true, isCopy: strings.HasSuffix(name, "copy"), offsets: at("a", 0), lag: 1,
+				configs: map[string]string{key: "read_committed"},
+			}
+		}
+		c.groups.saved = []group.Saved{
+			savedAt("known", true, 0, "a"), savedAt("runs-here", true, 0, "a"), savedAt("failing", true, 0, "a"),
+			savedAt("reads-local", true, 0, "a", "local"), savedAt("new", true, 0),
+		}
+		c.setConfig(metadata.ResourceGroup, "configured", key, "read_uncommitted")
+		c.groups.failures = map[string]error{
+			"runs-here": group.ErrRunsOnlyLocally, "configured": group.ErrRunsOnlyLocally,
+			"own-copy": group.ErrRunsOnlyLocally, "failing": errOmitted, "new": errOmitted,
+		}
+		copied := func() []string {
+			return slices.DeleteFunc(sorts.SortedKeys(c.source.groups), func(name string) bool {
+				return c.image().GroupConfig(name)[key] != "read_committed"
+			})
+		}
+		c.copyFor(0)
+		expect(t, "short round", effectsOf(c.round(false)), map[string]effect{"failing": delays, "new": delays})
+		expect(t, "after a short round", copied(), "[copy new]")
+		expect(t, "full round", effectsOf(c.round(true)), map[string]effect{
+			"failing": delays, "new": delays, "runs-here": harmless, "configured": harmless, "reads-local": blocks,
+			"own-copy": harmless,
+		})
+		expect(t, "after a full round", copied(), "[copy known new]")
+
+		c.source.groups["copy"].configs = nil
+		c.round(false)
+		expect(t, "a change in a short round", copied(), "[copy known new]")
+		c.source.mute(kmsg.DescribeConfigs)
+		c.round(true)
+		expect(t, "unreadable settings", copied(), "[copy known new]")
+	})
+}
+
+func TestShareGroupWithoutImportedOffsetsKeepsItsDoubt(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		for before, want := range map[shareGroup]bool{
+			{}: false, {isOwnedHere: true}: true, {hasFailed: true}: true, {isCopy: true}: true,
+		} {
+			r := &round{syncer: c.east.syncer, groups: []sourceGroup{{Group: &client.Group{Group: "g"}}}}
+			r.shareGroups = map[string]*shareGroup{"g": new(before)}
+			r.copyGroups(t.Context())
+			expect(t, fmt.Sprintf("%+v", before), r.shareGroups["g"].isOwnedHere, want)
+		}
+	})
+}
+
+func TestShareGroupNeedsItsDeadLetterTopicAndAnAuthor(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		c.opts.Config.Broker.HasAuthorizer = true
+		c.define(func(m *metadata.Mirror) { m.Spec.Topics.Exclude = []string{"dlq.excluded", "dlq.local"} })
+		c.addPair("a", "", "a")
+		c.addTopic("dlq.local", "", "")
+		c.source.put("dlq.local", "")
+		c.source.put("dlq.excluded", "")
+		c.source.groups = map[string]*fakeGroup{}
+		for _, name := range []string{"dlq.excluded", "dlq.local", "dlq.missing"} {
+			c.source.groups[name] = &fakeGroup{
+				isShare: true, offsets: at("a", 0), configs: map[string]string{config.DeadLetterTopicKey: name},
+			}
+		}
+		c.source.groups["dlq.local"].configs[config.DeadLetterAuthorKey] = "User:admin@"
+		c.source.groups["plain"] = &fakeGroup{isShare: true, offsets: at("a", 0)}
+		c.copyFor(0)
+		expect(t, "problems", effectsOf(c.round(true)), map[string]effect{"dlq.excluded": blocks})
+		for name, want := range map[string]string{"dlq.local": "User:admin@", "dlq.missing": "Mirror:a@", "plain": ""} {
+			expect(t, name, c.image().GroupConfig(name)[config.DeadLetterAuthorKey], want)
+		}
+	})
+}
+
+func TestManyRedeliveriesConcernAPromotion(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		c.source.put("a", strings.Repeat("_ ", maxRedelivered+5))
+		c.source.put("other", strings.Repeat("_ ", maxRedelivered+5))
+		c.source.groups = map[string]*fakeGroup{
+			"limit":     {isShare: true, offsets: at("a", 2), lag: 3},
+			"above":     {isShare: true, offsets: at("a", 2), lag: 2},
+			"elsewhere": {isShare: true, offsets: at("other", 2), lag: 2},
+		}
+		groups, _, err := c.east.syncer.readGroups(t.Context())
+		must.OK(t, err)
+		r := &round{ends: map[kafka.TopicPartition]*probe{{Topic: "a"}: {}}}
+		for _, g := range groups {
+			r.checkRedelivery(&g)
+		}
+		expect(t, "problems", effectsOf(r), map[string]effect{"above": concernsConsumers})
+	})
 }
