@@ -49,6 +49,8 @@ type probe struct {
 	lacksStart         bool
 	// retention is that of the source's topic.
 	retention retention
+	// failover is that of the partition, if a worker compares it.
+	failover hiddenFailover
 }
 
 type content int8
@@ -203,18 +205,32 @@ func (l leader) compare(ctx context.Context, probes []*probe) {
 // compareEpochs lowers common to the end of the last local epoch that the source has too (KIP-279). It returns the
 // probes whose common offset has moved, because the epoch before that offset must be looked up again.
 func (l leader) compareEpochs(ctx context.Context, probes []*probe) (moved []*probe) {
-	topics := map[string][]kmsg.OffsetForLeaderEpochRequestTopicPartition{}
+	epochs := map[*probe]kafka.LeaderEpoch{}
 	probes = selectProbes(probes, func(p *probe) bool {
 		epoch, ok := p.log.EpochForOffset(p.common - 1)
-		ok = ok && p.route.epoch >= 0 && p.common > p.start
-		if ok {
-			topics[p.tp.Topic] = append(topics[p.tp.Topic], kmsg.OffsetForLeaderEpochRequestTopicPartition{
-				Partition: p.tp.Partition, CurrentLeaderEpoch: int32(p.route.epoch),
-				LeaderEpoch: int32(min(epoch, p.route.epoch)),
-			})
-		}
-		return ok
+		epochs[p] = min(epoch, p.route.epoch)
+		return ok && p.route.epoch >= 0 && p.common > p.start
 	})
+	l.lookUpEpochs(ctx, probes, func(p *probe) kafka.LeaderEpoch { return epochs[p] },
+		func(p *probe, got *kmsg.OffsetForLeaderEpochResponseTopicPartition) {
+			if p.limitToEpoch(got) {
+				moved = append(moved, p)
+			}
+		})
+	return moved
+}
+
+// lookUpEpochs asks for the end of one epoch of each partition. visit must replace the probe's error.
+func (l leader) lookUpEpochs(
+	ctx context.Context, probes []*probe, epochOf func(*probe) kafka.LeaderEpoch,
+	visit func(*probe, *kmsg.OffsetForLeaderEpochResponseTopicPartition),
+) {
+	topics := map[string][]kmsg.OffsetForLeaderEpochRequestTopicPartition{}
+	for _, p := range probes {
+		topics[p.tp.Topic] = append(topics[p.tp.Topic], kmsg.OffsetForLeaderEpochRequestTopicPartition{
+			Partition: p.tp.Partition, CurrentLeaderEpoch: int32(p.route.epoch), LeaderEpoch: int32(epochOf(p)),
+		})
+	}
 	req := kmsg.NewPtrOffsetForLeaderEpochRequest()
 	req.Version = req.MaxVersion()
 	req.ReplicaID = int32(kafka.NoNode)
@@ -224,9 +240,8 @@ func (l leader) compareEpochs(ctx context.Context, probes []*probe) (moved []*pr
 	if resp, index := l.ask(ctx, req, probes); resp != nil {
 		for _, t := range resp.(*kmsg.OffsetForLeaderEpochResponse).Topics {
 			for _, got := range t.Partitions {
-				p := index[kafka.TopicPartition{Topic: t.Topic, Partition: got.Partition}]
-				if p != nil && p.limitToEpoch(&got) {
-					moved = append(moved, p)
+				if p := index[kafka.TopicPartition{Topic: t.Topic, Partition: got.Partition}]; p != nil {
+					visit(p, &got)
 				}
 			}
 		}
@@ -237,7 +252,6 @@ func (l leader) compareEpochs(ctx context.Context, probes []*probe) (moved []*pr
 			p.err = nil
 		}
 	}
-	return moved
 }
 
 // limitToEpoch applies the source's end of an epoch, and reports whether common has moved to an earlier epoch.
@@ -390,7 +404,7 @@ func (l leader) ruleOutSpanning(ctx context.Context, probes []*probe) {
 // restore at that offset.
 func (p *probe) beginsFailover(epoch kafka.LeaderEpoch) bool {
 	before, ok := p.log.EpochForOffset(p.common - 1)
-	return ok && epoch-before >= kafka.RestoreEpochGap/2
+	return ok && isFailover(before, epoch)
 }
 
 // isFailoverWithoutAborts reports whether the source's first batch at or after common shows a failover at that offset

@@ -323,7 +323,7 @@ func (p *probe) comparison(topic metadata.MirroredTopic, halt mirrortag.Halt) (C
 		c.Recopy = cmp.Or(c.Recopy, "the records in the object store cannot be truncated")
 	}
 	if epoch := max(p.log.LastEpoch(), topic.OwnEpoch); (p.start < p.end || topic.OwnEpoch > 0) && p.err == nil {
-		c.IsOriginal = p.route.epoch-epoch < kafka.RestoreEpochGap/2
+		c.IsOriginal = !isFailover(epoch, p.route.epoch)
 		// One equal batch is no proof without a failover, because a recreated topic can be loaded with the same batch.
 		c.IsConfirmed = c.IsConfirmed && !c.IsOriginal
 	}

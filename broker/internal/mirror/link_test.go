@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/sorts"
@@ -61,6 +62,33 @@ func TestLinkCopiesOrHaltsEachPartition(t *testing.T) {
 		c.copyFor(1)
 		p := c.statusOf("lost")
 		expect(t, "after the source has deleted the evidence", []any{p.End, p.Skipped, p.Halt}, "[2 0 diverged]")
+	})
+}
+
+func TestCopyBeginsTheEpochOfAFailoverWhereItsSourceDoes(t *testing.T) {
+	tests := map[string]struct {
+		local, source string
+		want          kafka.Offset
+	}{
+		"no-hole":            {"a", "a @failover b", 1},
+		"hole-after":         {"a", "a @failover _ _ b", 1},
+		"hole-before":        {"", "a _ _ @failover b", 3},
+		"hole-around":        {"", "a _ @failover _ b", 2},
+		"hole-at-the-start":  {"", "_ @failover _ b", 1},
+		"election-in-a-hole": {"", "a @4 _ @failover _ b", 2},
+	}
+	withCluster(t, func(t *testing.T, c *cluster) {
+		logs := map[string]*storage.Log{}
+		for name, test := range tests {
+			r, _ := c.addPair(name, test.local, test.source)
+			logs[name] = r.Log()
+		}
+		c.copyFor(4)
+		for name, test := range tests {
+			epochs := logs[name].Epochs()
+			expect(t, name+" is complete", logs[name].LogEndOffset(), c.source.topics[name].end())
+			expect(t, name, epochs[len(epochs)-1].StartOffset, test.want)
+		}
 	})
 }
 

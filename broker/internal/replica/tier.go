@@ -28,8 +28,7 @@ type Tier interface {
 	// SegmentTimestamp returns the largest timestamp of the remote segment that contains an offset. It returns false if
 	// there is no such segment.
 	SegmentTimestamp(r *Replica, offset kafka.Offset) (int64, bool)
-	// StableOffsetAt returns a lower bound of the last stable offset that the log had when it ended at an offloaded
-	// offset.
+	// StableOffsetAt returns a lower bound of the last stable offset that the log had when it ended at an offset.
 	StableOffsetAt(ctx context.Context, r *Replica, end kafka.Offset) (kafka.Offset, error)
 	// StartFollower makes the log continue at an offset that the leader has on disk, and then calls done. After a
 	// failure it also calls done, and the next fetch shows that the follower must try again.
@@ -70,7 +69,7 @@ func (r *Replica) TimestampAt(offset kafka.Offset) (int64, error) {
 	return timestamp, err
 }
 
-// StableOffsetAt is like storage.Log.StableOffsetAt. For an offloaded offset it returns a lower bound.
+// StableOffsetAt is like storage.Log.StableOffsetAt. If that needs the tier, it returns a lower bound.
 func (r *Replica) StableOffsetAt(ctx context.Context, end kafka.Offset) (kafka.Offset, error) {
 	stable, err := r.Log().StableOffsetAt(end)
 	if tier := r.manager.tier; tier != nil && errors.Is(err, storage.ErrOffloaded) {

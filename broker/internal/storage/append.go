@@ -252,12 +252,9 @@ func (l *Log) appendLocked(batches []byte, nowMs int64) error {
 	if err := active.Append(batches, limits); err != nil {
 		return err
 	}
-	end := l.LogEndOffset()
 	for rest := batches; len(rest) > 0; {
 		b := record.Batch(rest)
 		b, rest = b[:b.Size()], rest[b.Size():]
-		l.epochs.Observe(b.LeaderEpoch(), b.BaseOffset(), end)
-		end = b.NextOffset()
 		if err := l.applyBatchLocked(b, active); err != nil {
 			return err
 		}
@@ -266,8 +263,10 @@ func (l *Log) appendLocked(batches []byte, nowMs int64) error {
 	return nil
 }
 
-// applyBatchLocked updates the producer state and the transaction index for a batch that has been written.
+// applyBatchLocked updates the leader epoch cache, the producer state and the transaction index for a batch that has
+// been written.
 func (l *Log) applyBatchLocked(b record.Batch, s *segment.Segment) error {
+	l.epochs.Observe(b.LeaderEpoch(), b.BaseOffset())
 	if !b.HasProducerID() {
 		return nil
 	}

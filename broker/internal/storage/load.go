@@ -250,11 +250,9 @@ func (l *loader) replayEpochs() error {
 	} else {
 		l.log.epochs.Clear()
 	}
-	end := l.log.segmentList()[0].BaseOffset()
 	for _, s := range l.log.segmentList() {
 		err := s.ForEachBatch(s.BaseOffset(), func(b record.Batch) (bool, error) {
-			l.log.epochs.Observe(b.LeaderEpoch(), b.BaseOffset(), end)
-			end = b.NextOffset()
+			l.log.epochs.Observe(b.LeaderEpoch(), b.BaseOffset())
 			return true, nil
 		})
 		if err != nil {
@@ -494,8 +492,8 @@ func (l *loader) recoverSegment(s *segment.Segment, from kafka.Offset) (segment.
 			// it finds a corrupt index and rescans the segment.
 			return nil
 		}
-		l.log.epochs.Observe(b.LeaderEpoch(), b.BaseOffset(), done)
 		done = b.NextOffset()
+		l.log.epochs.Observe(b.LeaderEpoch(), b.BaseOffset())
 		if !b.HasProducerID() {
 			return nil
 		}

@@ -39,7 +39,8 @@ type pastStable struct {
 }
 
 // StableOffsetAt returns the last stable offset that the log had when it ended at a batch boundary. It returns
-// ErrOffloaded if that is below the local log start offset.
+// ErrOffloaded if the log has offloaded records, and no producer snapshot on disk covers them. That is the case below
+// the local log start offset, and after compaction has deleted the snapshots.
 //
 // It reads up to a whole segment. It remembers its last result, so that a caller that times out with many logs gets
 // further in its next attempt.
@@ -51,12 +52,21 @@ func (l *Log) StableOffsetAt(end kafka.Offset) (kafka.Offset, error) {
 	if last.generation == result.generation && last.end == end {
 		return last.stable, nil
 	}
-	state, err := l.producerStateAt(end)
-	if l.HasOffloaded() && end < l.LocalLogStartOffset() {
-		err = ErrOffloaded // The check comes second, because the records can leave the disk at any time.
-	}
+	state, from, err := l.nearestProducers(end, ProducerSnapshot{})
 	if err != nil {
 		return 0, err
+	}
+	if state == nil {
+		if l.HasOffloaded() {
+			return 0, ErrOffloaded
+		}
+		state = producerstate.New(l.tp, l.dir.env.producerConfig)
+	}
+	if err := l.replayInto(state, from, end); err != nil {
+		return 0, l.ReportCorruption(err)
+	}
+	if l.HasOffloaded() && from < l.LocalLogStartOffset() {
+		return 0, ErrOffloaded // Some of the records have left the disk before the replay.
 	}
 	result.stable = state.FirstOpenOffset(end)
 	l.mu.Lock()

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"moldau.dev/moldau/broker/internal/storage/segment"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -87,4 +88,19 @@ func TestOldestSegmentSkipsDeletedSegments(t *testing.T) {
 	size, timestampMs, err := fx.OldestSegment()
 	must.OK(t, err)
 	wantEqual(t, "size and timestamp", []int64{size, timestampMs}, []int64{2 * batchBytes, 2000})
+}
+
+func TestStableOffsetAtNeedsASnapshotThatCoversTheOffloadedRecords(t *testing.T) {
+	t.Parallel()
+	fx := newLogFixture(t, withTier).fill(1)
+	mustAppend(t, fx.Log, producerBatch(7, 0, true))
+	fx.fill(0, 2, 1)
+	mustAbort(t, fx.Log, 7)
+	commitAll(fx.Log)
+	must.OK(t, fx.Offload(t.Context(), 2))
+	wantError(t, errorOf(fx.StableOffsetAt(1)), ErrOffloaded)
+	wantEqual(t, "at the local start", must.Get(fx.StableOffsetAt(2))(t), 1)
+	must.OK(t, fx.mem.Remove(fx.file(2, segment.SnapshotSuffix))) // Compaction does this too.
+	wantError(t, errorOf(fx.StableOffsetAt(3)), ErrOffloaded)
+	wantEqual(t, "at a later snapshot", must.Get(fx.StableOffsetAt(4))(t), 1)
 }

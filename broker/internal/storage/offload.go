@@ -193,13 +193,30 @@ type ProducerSnapshot struct {
 // ProducersAt returns the producer state at a batch boundary on disk. It replays the records after the nearest earlier
 // snapshot. That is a file of the log or known, which may be the zero value or an earlier result.
 func (l *Log) ProducersAt(offset kafka.Offset, known ProducerSnapshot) (ProducerSnapshot, error) {
+	state, from, err := l.nearestProducers(offset, known)
+	if err != nil {
+		return ProducerSnapshot{}, err
+	}
+	if state == nil {
+		state = producerstate.New(l.tp, l.dir.env.producerConfig)
+	}
+	if err := l.replayInto(state, from, offset); err != nil {
+		return ProducerSnapshot{}, l.ReportCorruption(err)
+	}
+	state.RemoveExpired(l.dir.env.nowMs())
+	return ProducerSnapshot{Offset: offset, Data: state.Snapshot()}, nil
+}
+
+// nearestProducers loads the snapshot from which ProducersAt replays, and returns its offset. If there is none, it
+// returns nil and the first offset on disk.
+func (l *Log) nearestProducers(
+	offset kafka.Offset, known ProducerSnapshot,
+) (state *producerstate.Manager, from kafka.Offset, err error) {
 	config, nowMs := l.dir.env.producerConfig, l.dir.env.nowMs()
-	from := l.segmentList()[0].BaseOffset()
-	state := producerstate.New(l.tp, config)
+	from = l.segmentList()[0].BaseOffset()
 	if known.Data != nil && known.Offset >= from && known.Offset <= offset {
-		var err error
 		if state, err = producerstate.FromSnapshot(l.tp, config, known.Data, nowMs); err != nil {
-			return ProducerSnapshot{}, err
+			return nil, 0, err
 		}
 		from = known.Offset
 	}
@@ -212,19 +229,13 @@ func (l *Log) ProducersAt(offset kafka.Offset, known ProducerSnapshot) (Producer
 		}
 		data, err := vfs.ReadFile(l.dir.disk, filepath.Join(l.Dir(), producerstate.SnapshotFileName(at)))
 		if err != nil && !isNotExist(err) {
-			return ProducerSnapshot{}, err
+			return nil, 0, err
 		}
 		if loaded, err := producerstate.FromSnapshot(l.tp, config, data, nowMs); err == nil {
-			state = loaded
-			from = at
-			break
+			return loaded, at, nil
 		}
 	}
-	if err := l.replayInto(state, from, offset); err != nil {
-		return ProducerSnapshot{}, l.ReportCorruption(err)
-	}
-	state.RemoveExpired(nowMs)
-	return ProducerSnapshot{Offset: offset, Data: state.Snapshot()}, nil
+	return state, from, nil
 }
 
 // producerStateAt is like ProducersAt, but returns the decoded state.

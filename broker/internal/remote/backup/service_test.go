@@ -199,7 +199,7 @@ func TestExpiredPointsAreDeletedAFullPeriodAfterARestore(t *testing.T) {
 		f.apply(metadata.Restore{Stage: metadata.RestoreComplete, StartedMs: time.Now().UnixMilli() + 1000}.Record())
 		time.Sleep(defaultSettings().Backup.Retention + time.Second - 1)
 		equal(f.t, "after a recent restore", remaining(), 3)
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		f.failStore(memstore.List)
 		equal(f.t, "without a listing", remaining(), 3)
 		f.failStore(memstore.Delete)

@@ -96,8 +96,10 @@ func TestIncompleteCheckProvesNothing(t *testing.T) {
 		orphan := f.putOrphan()
 		f.completeRestore()
 		for _, op := range []memstore.Op{
-			{Kind: memstore.Open, Key: ownerKey(1)}, {Kind: memstore.List},
-			{Kind: memstore.Open, Key: f.key(0, ".log")}, {Kind: memstore.Open, Key: orphan},
+			{Kind: memstore.Open, Key: ownerKey(1)},
+			{Kind: memstore.List},
+			{Kind: memstore.Open, Key: f.key(0, ".log")},
+			{Kind: memstore.Open, Key: orphan},
 			{Kind: memstore.Delete, Key: orphan},
 		} {
 			f.failStore(op.Kind, op.Key)

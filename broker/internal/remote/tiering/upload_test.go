@@ -44,7 +44,8 @@ func TestFailedUploadIsCleanedUpAndRepeated(t *testing.T) {
 		f.wantError(f.whileRefused(kmsg.Produce, upload), "write to")
 		f.wantTier("")
 		for _, op := range []memstore.Op{
-			{Kind: memstore.Create, Key: ".log"}, {Kind: memstore.Create, Key: ".index"},
+			{Kind: memstore.Create, Key: ".log"},
+			{Kind: memstore.Create, Key: ".index"},
 			{Kind: memstore.Open, Key: ownerKey(1)},
 		} {
 			f.failStore(op.Kind, op.Key)

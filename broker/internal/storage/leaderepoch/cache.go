@@ -127,12 +127,8 @@ func (c *Cache) Floating() kafka.LeaderEpoch {
 }
 
 // Observe is like Assign for a batch that was appended or recovered at an offset. It ignores an epoch below the latest
-// one, unless that is floating. previousEnd is the end of the previous batch, or the start of the log.
-//
-// Differs from Kafka: if compaction has left a hole before the first batch after a failover or a restore, that epoch
-// begins at the start of the hole. The other cluster may have its own records at these offsets. If they counted
-// towards the previous epoch, a failback would take them for common records, and would not save them.
-func (c *Cache) Observe(epoch kafka.LeaderEpoch, offset, previousEnd kafka.Offset) {
+// one, unless that is floating.
+func (c *Cache) Observe(epoch kafka.LeaderEpoch, offset kafka.Offset) {
 	if epoch < 0 || offset < 0 {
 		return
 	}
@@ -144,15 +140,6 @@ func (c *Cache) Observe(epoch kafka.LeaderEpoch, offset, previousEnd kafka.Offse
 		if epoch <= latest && !replacesFloating {
 			return
 		}
-	}
-	var previous kafka.LeaderEpoch
-	for _, e := range c.entries {
-		if e.StartOffset < previousEnd { // The other epochs have no records.
-			previous = e.Epoch
-		}
-	}
-	if epoch-previous >= kafka.RestoreEpochGap/2 {
-		offset = min(offset, previousEnd)
 	}
 	c.assign(Entry{Epoch: epoch, StartOffset: offset})
 }

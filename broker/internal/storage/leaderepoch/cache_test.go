@@ -371,12 +371,12 @@ func FuzzOpen(f *testing.F) {
 
 func TestFloatingEpochAlwaysBeginsAtTheLogEnd(t *testing.T) {
 	c := cacheOf([2]int64{2, 0}, [2]int64{20, 10})
-	c.Observe(5, 10, 0)
+	c.Observe(5, 10)
 	wantEntries(t, c, [2]int64{2, 0}, [2]int64{20, 10})
 
 	c.SetFloating(20)
-	c.Observe(5, 10, 0)
-	c.Observe(4, 12, 0)
+	c.Observe(5, 10)
+	c.Observe(4, 12)
 	wantEntries(t, c, [2]int64{2, 0}, [2]int64{5, 10})
 	for requested, want := range map[kafka.LeaderEpoch]Entry{
 		2: {2, 10}, 5: {5, 15}, 6: {5, 15}, 19: {5, 15}, 20: {20, 15}, 21: {kafka.NoLeaderEpoch, UndefinedOffset},
@@ -410,14 +410,14 @@ func TestFloatingEpochSkipsEpochsWithoutRecords(t *testing.T) {
 
 func TestObserveIgnoresUnknownAndRepeatedEpochs(t *testing.T) {
 	c := cacheOf()
-	c.Observe(kafka.NoLeaderEpoch, 0, 0)
-	c.Observe(1, UndefinedOffset, 0)
+	c.Observe(kafka.NoLeaderEpoch, 0)
+	c.Observe(1, UndefinedOffset)
 	wantEntries(t, c)
-	c.Observe(0, 0, 0)
-	c.Observe(3, 10, 0)
-	c.Observe(3, 5, 0)
+	c.Observe(0, 0)
+	c.Observe(3, 10)
+	c.Observe(3, 5)
 	c.SetFloating(3)
-	c.Observe(3, 5, 0)
+	c.Observe(3, 5)
 	wantEntries(t, c, [2]int64{0, 0}, [2]int64{3, 10})
 }
 
@@ -480,28 +480,6 @@ func TestBetweenReturnsTheEpochsThatHaveRecordsInTheRange(t *testing.T) {
 	} {
 		if got := Between(history, test.start, test.end); !slices.Equal(got, test.want) {
 			t.Errorf("[%d, %d): got %v, want %v", test.start, test.end, got, test.want)
-		}
-	}
-}
-
-func TestHoleBeforeAFailoverBelongsToTheNewEpoch(t *testing.T) {
-	const gap = kafka.RestoreEpochGap
-	// The last batch ends at offset 5, and the next one begins at offset 8.
-	for name, test := range map[string]struct {
-		cache *Cache
-		epoch kafka.LeaderEpoch
-		want  kafka.Offset
-	}{
-		"election":                  {cacheOf([2]int64{2, 0}), 3, 8},
-		"election after a failover": {cacheOf([2]int64{2, 0}, [2]int64{gap, 4}), gap + 1, 8},
-		"failover":                  {cacheOf([2]int64{2, 0}), 2 + gap/2, 5},
-		"failover in a mirror":      {cacheOf([2]int64{2, 0}, [2]int64{2 * gap, 5}), gap, 5},
-		"failover before the log":   {cacheOf(), gap, 5},
-	} {
-		test.cache.SetFloating(2 * gap)
-		test.cache.Observe(test.epoch, 8, 5)
-		if got, _ := test.cache.LatestEntry(); got != (Entry{test.epoch, test.want}) {
-			t.Errorf("%s: got %+v, want the start offset %d", name, got, test.want)
 		}
 	}
 }

@@ -80,7 +80,7 @@ func TestValidIndexEntriesEndAtTheFirstOneOutOfOrder(t *testing.T) {
 		{offsetIndexOf(1, 100, 2, 200, 0, 0), timeIndexOf(5, 1, 6, 1, 0, 0), 2},
 		{offsetIndexOf(0, 0), timeIndexOf(-1, 0), 0},
 	} {
-		checkEqual(t, fmt.Sprint("offsets ", test.offsets), countValidOffsetEntries(test.offsets, 1000), test.want)
-		checkEqual(t, fmt.Sprint("times ", test.times), countValidTimeEntries(test.times, 10), test.want)
+		checkEqual(t, fmt.Sprintf("offsets %x", test.offsets), countValidOffsetEntries(test.offsets, 1000), test.want)
+		checkEqual(t, fmt.Sprintf("times %x", test.times), countValidTimeEntries(test.times, 10), test.want)
 	}
 }

@@ -51,7 +51,7 @@ func TestLargestTimestampDoesNotTrustAWrongIndexEntry(t *testing.T) {
 			f.writeFile(TimeIndexSuffix, times)
 			return f
 		}
-		checkEqual(t, fmt.Sprint(times), must.Get(setUp().LargestTimestamp())(t), TimestampOffset{1060, 113})
+		checkEqual(t, fmt.Sprintf("%x", times), must.Get(setUp().LargestTimestamp())(t), TimestampOffset{1060, 113})
 		checkEachFailure(t, "LargestTimestamp", func(f *fixture) error { return errorOf(f.LargestTimestamp()) }, setUp)
 	}
 	f := rawFixture(t, 102, batchOf(100, 0), batchOf(101, 5))

@@ -51,7 +51,7 @@ func TestFollowerKeepsRunsOnlyWhileTheyAreRead(t *testing.T) {
 		f.scan()
 		follower.wantRuns("[0,2) [2,3)")
 		must.OK(t, follower.read(2))
-		time.Sleep(2)
+		time.Sleep(2 * time.Nanosecond)
 		f.scan()
 		follower.wantRuns("[2,3)")
 		leader.wantRuns("[0,3)")

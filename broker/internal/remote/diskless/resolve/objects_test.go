@@ -77,7 +77,7 @@ func TestOnlyRecentAndSharedObjectsAreKeptInMemory(t *testing.T) {
 		time.Sleep(time.Minute)
 		c.Trim()
 		wantDownload(t, c, second, 0)
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		c.Trim()
 		wantDownload(t, c, third, 4)
 		old.IsShared = true

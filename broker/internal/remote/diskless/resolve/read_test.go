@@ -131,7 +131,7 @@ func TestUnreadableObjectFailsOnlyItsOwnRecords(t *testing.T) {
 			p.upperBound(0, cacheBytes)
 			p.wantRuns("[0,1) [2,3)")
 			wantError(t, p.read(1), c.code)
-			time.Sleep(1)
+			time.Sleep(time.Nanosecond)
 			p.load(1)
 		}
 		time.Sleep(time.Minute - cache.FailureTTL)

@@ -26,10 +26,11 @@ import (
 	"moldau.dev/moldau/internal/kafka/record"
 )
 
+// leader is the only node that can be reached.
+const leader kafka.NodeID = 1
+
 const (
-	// leader is the only node that can be reached.
-	leader     kafka.NodeID = 1
-	partitions              = 2
+	partitions = 2
 	// fetchLatency is the time that the leader needs for a fetch.
 	fetchLatency = 200 * time.Millisecond
 )
