@@ -69,7 +69,8 @@ func (t *task) lookUpStart(epoch kafka.LeaderEpoch) (previous kafka.LeaderEpoch,
 	leader{client: t.worker.link.source.lookups, id: t.route.leader}.lookUpEpochs(context.Background(), []*probe{p},
 		func(*probe) kafka.LeaderEpoch { return epoch - 1 },
 		func(p *probe, got *kmsg.OffsetForLeaderEpochResponseTopicPartition) {
-			if p.err = sourceError(got.ErrorCode); p.err == nil {
+			p.err = sourceError(got.ErrorCode)
+			if p.err == nil {
 				previous = kafka.LeaderEpoch(got.LeaderEpoch)
 				start = kafka.Offset(got.EndOffset)
 			}
