@@ -65,15 +65,17 @@ func TestLinkCopiesOrHaltsEachPartition(t *testing.T) {
 	})
 }
 
-func TestCopyBeginsTheEpochsAroundAFailoverWhereItsSourceDoes(t *testing.T) {
-	tests := map[string]struct{ local, source string }{
-		"no-hole":           {"a", "a @failover b"},
-		"hole-after":        {"a", "a @failover _ _ b"},
-		"hole-before":       {"", "a _ _ @failover b"},
-		"hole-around":       {"", "a _ @failover _ b"},
-		"hole-at-the-start": {"", "_ @failover _ b"},
-		"elections":         {"", "a @4 _ @failover _ _ @6 _ @7 b"},
-		"two-failovers":     {"", "a _ @failover _ _ @failover _ b"},
+func TestCopyBeginsTheEpochOfAFailoverWhereItsSourceDoes(t *testing.T) {
+	tests := map[string]struct {
+		local, source string
+		want          kafka.Offset
+	}{
+		"no-hole":            {"a", "a @failover b", 1},
+		"hole-after":         {"a", "a @failover _ _ b", 1},
+		"hole-before":        {"", "a _ _ @failover b", 3},
+		"hole-around":        {"", "a _ @failover _ b", 2},
+		"hole-at-the-start":  {"", "_ @failover _ b", 1},
+		"election-in-a-hole": {"", "a @4 _ @failover _ b", 2},
 	}
 	withCluster(t, func(t *testing.T, c *cluster) {
 		logs := map[string]*storage.Log{}
@@ -82,13 +84,10 @@ func TestCopyBeginsTheEpochsAroundAFailoverWhereItsSourceDoes(t *testing.T) {
 			logs[name] = r.Log()
 		}
 		c.copyFor(4)
-		for name, log := range logs {
-			var epochs []int32
-			for offset := range log.LogEndOffset() {
-				epoch, _ := log.EpochForOffset(offset)
-				epochs = append(epochs, int32(epoch))
-			}
-			expect(t, name, epochs, c.source.topics[name].epochs)
+		for name, test := range tests {
+			epochs := logs[name].Epochs()
+			expect(t, name+" is complete", logs[name].LogEndOffset(), c.source.topics[name].end())
+			expect(t, name, epochs[len(epochs)-1].StartOffset, test.want)
 		}
 	})
 }

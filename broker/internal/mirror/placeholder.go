@@ -2,8 +2,7 @@ package mirror
 
 import (
 	"context"
-	"fmt"
-	"slices"
+	"errors"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -16,73 +15,71 @@ import (
 //
 // That matters for the epoch of a failover. The cluster that has failed can have its own records from that offset on.
 // If it later failed back to a copy in which the epoch begins too late, these records would count as common, and would
-// not be saved. If a hole contains a failover, the mirror therefore asks its source where the epochs in that hole
-// begin, and writes their placeholders itself.
+// not be saved. A mirror therefore asks its source where such an epoch begins, and writes the placeholder itself.
 
-// maxHiddenEpochs limits the requests for one hole.
-const maxHiddenEpochs = 10_000
+var errFindingFailover = errors.New("looking up the offset at which the source has failed over")
 
 // isFailover reports whether a failover or a restore lies between two leader epochs.
-func isFailover(before, after kafka.LeaderEpoch) bool { return after-before >= kafka.RestoreEpochGap/2 }
+func isFailover(before, after kafka.LeaderEpoch) bool { return after > lastEpochBeforeFailover(before) }
+
+// lastEpochBeforeFailover returns an epoch that elections do not pass, but that a failover does.
+func lastEpochBeforeFailover(epoch kafka.LeaderEpoch) kafka.LeaderEpoch {
+	return epoch + kafka.RestoreEpochGap/2 - 1
+}
+
+// hiddenFailover describes a failover in the hole that follows the local log. The zero value means that there is none.
+type hiddenFailover struct {
+	// lastEpoch is a result of lastEpochBeforeFailover.
+	lastEpoch kafka.LeaderEpoch
+	// start is the offset at which the source's next epoch begins, or -1 if the source does not tell. It is valid if
+	// isKnown is true.
+	start   kafka.Offset
+	isKnown bool
+}
 
 // hidesFailover reports whether a failover may lie in a hole between a batch and a log with the given end and epoch.
 func hidesFailover(end kafka.Offset, epoch kafka.LeaderEpoch, b record.Batch) bool {
 	return b.BaseOffset() > end && isFailover(epoch, b.LeaderEpoch())
 }
 
-// placeholdersBefore returns the placeholders that must be appended together with a batch. If the batch follows a
-// hole with a failover, it waits for one request to the source for each epoch in that hole.
-func (t *task) placeholdersBefore(b record.Batch) (placeholders []byte, _ error) {
+// placeholderBefore returns the placeholder that must be appended together with a batch, or nil. If it returns
+// errFindingFailover, the next comparison looks up the missing offset.
+func (t *task) placeholderBefore(b record.Batch) (record.Batch, error) {
 	log := t.replica.Log()
-	end, lastEpoch := log.LogEndOffset(), max(log.LastEpoch(), 0)
-	if !hidesFailover(end, lastEpoch, b) {
+	end, epoch := log.LogEndOffset(), max(log.LastEpoch(), 0)
+	if !hidesFailover(end, epoch, b) {
 		return nil, nil
 	}
-	// Go backward through the epochs. next is the start of the one that follows.
-	epoch, next := b.LeaderEpoch(), b.BaseOffset()+1
-	for n := 0; epoch > lastEpoch && next > end; n++ {
-		if n == maxHiddenEpochs {
-			return nil, fmt.Errorf("the source has more than %d leader epochs without records", maxHiddenEpochs)
-		}
-		previous, start, err := t.lookUpStart(epoch)
-		if err != nil {
-			return nil, fmt.Errorf("cannot look up the start of the leader epoch %d: %w", epoch, err)
-		}
-		if start < 0 || start >= next {
-			break // The source knows no earlier epochs.
-		}
-		next = max(start, end)
-		if next < b.BaseOffset() {
-			placeholders = slices.Concat(newPlaceholder(next, epoch, b.MaxTimestamp()), placeholders)
-		}
-		epoch = min(previous, epoch-1)
+	found := t.failover
+	if wanted := lastEpochBeforeFailover(epoch); !found.isKnown || found.lastEpoch != wanted {
+		t.failover = hiddenFailover{lastEpoch: wanted}
+		return nil, errFindingFailover
 	}
-	return placeholders, nil
+	t.failover = hiddenFailover{}
+	start := max(found.start, end)
+	if found.start < 0 || start >= b.BaseOffset() {
+		return nil, nil
+	}
+	o := record.NewOptions(start)
+	o.LeaderEpoch = b.LeaderEpoch()
+	builder := record.NewBuilder(o)
+	builder.SetLastOffset(start)
+	builder.SetMaxTimestamp(b.MaxTimestamp())
+	return builder.Build(), nil
 }
 
-// lookUpStart returns the source's epoch before a given one, and the offset at which the given one begins. The offset
-// is -1 if the source does not tell.
-func (t *task) lookUpStart(epoch kafka.LeaderEpoch) (previous kafka.LeaderEpoch, start kafka.Offset, _ error) {
-	p := &probe{tp: t.tp, route: t.route}
-	start = kafka.UnknownOffset
-	// The client has a timeout, and is closed when the link ends.
-	leader{client: t.worker.link.source.lookups, id: t.route.leader}.lookUpEpochs(context.Background(), []*probe{p},
-		func(*probe) kafka.LeaderEpoch { return epoch - 1 },
+// findFailovers completes the field failover of the probes that have one.
+func (l leader) findFailovers(ctx context.Context, probes []*probe) {
+	probes = selectProbes(probes, func(p *probe) bool { return p.failover != hiddenFailover{} })
+	for _, p := range probes {
+		p.failover.start = kafka.UnknownOffset
+		p.failover.isKnown = true
+	}
+	l.lookUpEpochs(ctx, probes, func(p *probe) kafka.LeaderEpoch { return p.failover.lastEpoch },
 		func(p *probe, got *kmsg.OffsetForLeaderEpochResponseTopicPartition) {
 			p.err = sourceError(got.ErrorCode)
 			if p.err == nil {
-				previous = kafka.LeaderEpoch(got.LeaderEpoch)
-				start = kafka.Offset(got.EndOffset)
+				p.failover.start = kafka.Offset(got.EndOffset)
 			}
 		})
-	return previous, start, p.err
-}
-
-func newPlaceholder(offset kafka.Offset, epoch kafka.LeaderEpoch, timestampMs int64) []byte {
-	o := record.NewOptions(offset)
-	o.LeaderEpoch = epoch
-	b := record.NewBuilder(o)
-	b.SetLastOffset(offset)
-	b.SetMaxTimestamp(timestampMs)
-	return b.Build()
 }

@@ -71,8 +71,8 @@ func (s *Service) openSource(spec *mirrortag.Spec) (*source, error) {
 }
 
 func (s *source) close() {
-	s.lookups.Close() // The response to a fetch can wait for a lookup while it is applied.
 	s.fetches.Close()
+	s.lookups.Close()
 	s.client.Close()
 }
 

@@ -136,12 +136,13 @@ func (w *worker) compareDue(ctx context.Context) time.Duration {
 	for s := range w.failed {
 		if !s.retryAt.After(time.Now()) {
 			due = append(due, s)
-			probes = append(probes, newProbe(s.replica, s.route, s.replica.Log().LogEndOffset()))
+			probes = append(probes, s.newProbe())
 		}
 	}
 	if len(due) > 0 {
 		w.waitingSinceMs.Store(time.Now().UnixMilli())
 		w.leader.compare(ctx, probes)
+		w.leader.findFailovers(ctx, probes)
 		w.recordGaps(ctx, due, probes)
 		w.waitingSinceMs.Store(0)
 	}
