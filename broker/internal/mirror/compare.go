@@ -49,8 +49,6 @@ type probe struct {
 	lacksStart         bool
 	// retention is that of the source's topic.
 	retention retention
-	// failover is that of the partition, if a worker compares it.
-	failover hiddenFailover
 }
 
 type content int8

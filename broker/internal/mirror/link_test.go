@@ -65,17 +65,42 @@ func TestLinkCopiesOrHaltsEachPartition(t *testing.T) {
 	})
 }
 
-func TestCopyBeginsTheEpochOfAFailoverWhereItsSourceDoes(t *testing.T) {
-	tests := map[string]struct {
-		local, source string
-		want          kafka.Offset
-	}{
-		"no-hole":            {"a", "a @failover b", 1},
-		"hole-after":         {"a", "a @failover _ _ b", 1},
-		"hole-before":        {"", "a _ _ @failover b", 3},
-		"hole-around":        {"", "a _ @failover _ b", 2},
-		"hole-at-the-start":  {"", "_ @failover _ b", 1},
-		"election-in-a-hole": {"", "a @4 _ @failover _ b", 2},
+// A status takes the partition's lock, so the lookup must not hold it.
+func TestCopyWaitsForTheEpochsInAHoleWithoutBlockingTheStatus(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		r, _ := c.addPair("a", "", "a _ @failover _ b")
+		onResponse(c.source, func(resp *kmsg.FetchResponse) {
+			for _, topic := range resp.Topics {
+				batches := &topic.Partitions[0].RecordBatches
+				*batches = append(*batches, 0) // The response ends within a batch.
+			}
+		})
+		isMute, shorten := true, c.source.alter
+		c.source.alter = func(resp kmsg.Response) kmsg.Response {
+			if isMute && resp.Key() == int16(kmsg.OffsetForLeaderEpoch) {
+				return nil
+			}
+			return shorten(resp)
+		}
+		c.copyFor(4)
+		expect(t, "end while the source is silent", r.Log().LogEndOffset(), 0)
+		expect(t, "status while the source is silent", c.statusOf("a").Error, "the source does not respond")
+		c.source.edit(func() { isMute = false })
+		c.copyFor(int(sourceTimeout.Seconds()) + 4)
+		expect(t, "end", c.statusOf("a").End, 4)
+		expect(t, "start of the failover's epoch", r.Log().Epochs()[1].StartOffset, 2)
+	})
+}
+
+func TestCopyBeginsTheEpochsAroundAFailoverWhereItsSourceDoes(t *testing.T) {
+	tests := map[string]struct{ local, source string }{
+		"no-hole":           {"a", "a @failover b"},
+		"hole-after":        {"a", "a @failover _ _ b"},
+		"hole-before":       {"", "a _ _ @failover b"},
+		"hole-around":       {"", "a _ @failover _ b"},
+		"hole-at-the-start": {"", "_ @failover _ b"},
+		"elections":         {"", "a @4 _ @failover _ _ @6 _ @7 b"},
+		"two-failovers":     {"", "a _ @failover _ _ @failover _ b"},
 	}
 	withCluster(t, func(t *testing.T, c *cluster) {
 		logs := map[string]*storage.Log{}
@@ -84,10 +109,13 @@ func TestCopyBeginsTheEpochOfAFailoverWhereItsSourceDoes(t *testing.T) {
 			logs[name] = r.Log()
 		}
 		c.copyFor(4)
-		for name, test := range tests {
-			epochs := logs[name].Epochs()
-			expect(t, name+" is complete", logs[name].LogEndOffset(), c.source.topics[name].end())
-			expect(t, name, epochs[len(epochs)-1].StartOffset, test.want)
+		for name, log := range logs {
+			var epochs []int32
+			for offset := range log.LogEndOffset() {
+				epoch, _ := log.EpochForOffset(offset)
+				epochs = append(epochs, int32(epoch))
+			}
+			expect(t, name, epochs, c.source.topics[name].epochs)
 		}
 	})
 }
@@ -277,7 +305,7 @@ func TestOnlyAnAppliedResponseShowsThatTheLogIsCurrent(t *testing.T) {
 		fetch := func(name string, wantMs int64, failed int) {
 			t.Helper()
 			next, _ := w.core.Next(time.Now())
-			w.fetch(&next, fetchWait)
+			w.fetch(t.Context(), &next, fetchWait)
 			expect(t, name, []any{w.currentAtMs.Load() - began, len(w.failed)}, []any{wantMs, failed})
 		}
 		fetch("records", 0, 0)

@@ -55,7 +55,6 @@ type partition struct {
 	lastWritten time.Time
 	replication replication
 	deletes     deleteWatch
-	failover    hiddenFailover
 
 	// isr holds the source's in-sync replicas from the lookup at locatedAt. needsLookup requests another lookup.
 	isr         []kafka.NodeID
@@ -159,15 +158,6 @@ func (p *partition) staysDiverged(c *probe) bool {
 	return p.durable.HasDiverged && !c.overlaps() && c.start < c.end
 }
 
-// newProbe returns a probe for the whole local log.
-func (t *task) newProbe() *probe {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	p := newProbe(t.replica, t.route, t.replica.Log().LogEndOffset())
-	p.failover = t.failover
-	return p
-}
-
 // begin decides from a comparison whether the source's records can be appended to the log.
 func (t *task) begin(c *probe) error {
 	const causes = "it has had an unclean election, a power failure or a restore"
@@ -194,7 +184,6 @@ func (t *task) begin(c *probe) error {
 	}
 	t.sourceStart = c.sourceStart
 	t.sourceEnd = c.sourceEnd
-	t.failover = c.failover
 	t.isCopying = true
 	t.err = nil
 	if c.end == 0 && c.sourceStart == 0 {
@@ -232,8 +221,8 @@ func (p *partition) noteWritten(timestampMs int64) {
 	}
 }
 
-// apply appends the complete batches of a fetch response.
-func (t *task) apply(got *kmsg.FetchResponseTopicPartition) error {
+// apply appends the complete batches of a fetch response, together with the result of findPlaceholders.
+func (t *task) apply(got *kmsg.FetchResponseTopicPartition, placeholders map[kafka.Offset][]byte) error {
 	if err := sourceError(got.ErrorCode); err != nil {
 		return err
 	} else if got.DivergingEpoch.EndOffset >= 0 {
@@ -256,10 +245,8 @@ func (t *task) apply(got *kmsg.FetchResponseTopicPartition) error {
 			return err
 		}
 		batches := rest[:size]
-		if placeholder, err := t.placeholderBefore(batches); err != nil {
-			return err
-		} else if placeholder != nil {
-			batches = append(placeholder, batches...)
+		if before := placeholders[record.Batch(batches).BaseOffset()]; before != nil {
+			batches = append(before, batches...)
 		}
 		if err := t.replica.AppendMirrored(batches, t.epoch); err != nil {
 			return err
@@ -297,7 +284,7 @@ func (t *task) checkBatches(batches []byte, acceptsHoles bool) (size int, _ erro
 			return size, fmt.Errorf("waiting for a leader epoch above the source's epoch %d", b.LeaderEpoch())
 		}
 		if size > 0 && hidesFailover(next, epoch, b) {
-			return size, nil // The batch may need a placeholder, so it begins the next append.
+			return size, nil // The batch may need placeholders, so it begins the next append.
 		}
 		if !acceptsHoles && (b.BaseOffset() > next || hasHoles(b)) {
 			if err := t.checkHole(next, b); err != nil {

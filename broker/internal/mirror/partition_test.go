@@ -53,7 +53,7 @@ func TestOnlyBatchesThatContinueTheLogAreAppended(t *testing.T) {
 	} {
 		task := newTask(t, nil, 3)
 		task.watchSettings(time.Now())
-		err := task.apply(responseWith(next, test.second))
+		err := task.apply(responseWith(next, test.second), nil)
 		log := task.replica.Log()
 		if haltOf(err) != test.want || log.LogEndOffset() != test.end || log.LastEpoch() != test.lastEpoch {
 			t.Errorf("%s: the log ends at %d in epoch %d, with the error %v",
@@ -71,7 +71,7 @@ func TestFailedResponseAppendsNothing(t *testing.T) {
 	for got, want := range map[*kmsg.FetchResponseTopicPartition]mirrortag.Halt{
 		failed: retried, diverged: mirrortag.Diverged,
 	} {
-		if err := task.apply(got); haltOf(err) != want || task.replica.Log().LogEndOffset() != 1 {
+		if err := task.apply(got, nil); haltOf(err) != want || task.replica.Log().LogEndOffset() != 1 {
 			t.Errorf("got the error %v, want %q and no append", err, want)
 		}
 	}
@@ -83,7 +83,7 @@ func TestHolesAreAcceptedByAnEmptyLogOrOnRequest(t *testing.T) {
 	allowed.worker.link.definition.Spec.AllowMissedDeletes = true
 	for _, task := range []*task{empty, allowed} {
 		task.durable.Halt = mirrortag.MissedDeletes
-		err := task.apply(responseWith(batchAt(2, 3, "", "a")))
+		err := task.apply(responseWith(batchAt(2, 3, "", "a")), nil)
 		if err != nil || task.replica.Log().LogEndOffset() != 4 || task.durable.Halt != "" {
 			t.Errorf("got the error %v and the state %+v", err, task.durable)
 		}

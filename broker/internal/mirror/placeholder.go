@@ -2,7 +2,9 @@ package mirror
 
 import (
 	"context"
-	"errors"
+	"fmt"
+	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -15,71 +17,104 @@ import (
 //
 // That matters for the epoch of a failover. The cluster that has failed can have its own records from that offset on.
 // If it later failed back to a copy in which the epoch begins too late, these records would count as common, and would
-// not be saved. A mirror therefore asks its source where such an epoch begins, and writes the placeholder itself.
+// not be saved. If a hole contains a failover, the mirror therefore asks its source where the epochs in that hole
+// begin, and writes their placeholders itself.
 
-var errFindingFailover = errors.New("looking up the offset at which the source has failed over")
+// maxHiddenEpochs limits the requests for one hole.
+const maxHiddenEpochs = 10_000
 
 // isFailover reports whether a failover or a restore lies between two leader epochs.
-func isFailover(before, after kafka.LeaderEpoch) bool { return after > lastEpochBeforeFailover(before) }
-
-// lastEpochBeforeFailover returns an epoch that elections do not pass, but that a failover does.
-func lastEpochBeforeFailover(epoch kafka.LeaderEpoch) kafka.LeaderEpoch {
-	return epoch + kafka.RestoreEpochGap/2 - 1
-}
-
-// hiddenFailover describes a failover in the hole that follows the local log. The zero value means that there is none.
-type hiddenFailover struct {
-	// lastEpoch is a result of lastEpochBeforeFailover.
-	lastEpoch kafka.LeaderEpoch
-	// start is the offset at which the source's next epoch begins, or -1 if the source does not tell. It is valid if
-	// isKnown is true.
-	start   kafka.Offset
-	isKnown bool
-}
+func isFailover(before, after kafka.LeaderEpoch) bool { return after-before >= kafka.RestoreEpochGap/2 }
 
 // hidesFailover reports whether a failover may lie in a hole between a batch and a log with the given end and epoch.
 func hidesFailover(end kafka.Offset, epoch kafka.LeaderEpoch, b record.Batch) bool {
 	return b.BaseOffset() > end && isFailover(epoch, b.LeaderEpoch())
 }
 
-// placeholderBefore returns the placeholder that must be appended together with a batch, or nil. If it returns
-// errFindingFailover, the next comparison looks up the missing offset.
-func (t *task) placeholderBefore(b record.Batch) (record.Batch, error) {
+// findPlaceholders returns the placeholders that belong before fetched batches, by the base offsets of these batches. It
+// can wait for the source, so the caller must not hold the partition's lock.
+func (t *task) findPlaceholders(ctx context.Context, batches []byte) (map[kafka.Offset][]byte, error) {
+	if t.route.epoch < 0 {
+		return nil, nil // The source has no leader epochs.
+	}
+	var found map[kafka.Offset][]byte
 	log := t.replica.Log()
 	end, epoch := log.LogEndOffset(), max(log.LastEpoch(), 0)
-	if !hidesFailover(end, epoch, b) {
-		return nil, nil
+	for b, err := range record.Batches(batches) {
+		if err != nil {
+			break // A response may end within a batch, and checkBatches reports a damaged one.
+		}
+		if hidesFailover(end, epoch, b) {
+			placeholders, err := t.placeholdersBefore(ctx, b, end, epoch)
+			if err != nil {
+				return nil, err
+			}
+			if found == nil {
+				found = map[kafka.Offset][]byte{}
+			}
+			found[b.BaseOffset()] = placeholders
+		}
+		end = b.NextOffset()
+		epoch = max(epoch, b.LeaderEpoch())
 	}
-	found := t.failover
-	if wanted := lastEpochBeforeFailover(epoch); !found.isKnown || found.lastEpoch != wanted {
-		t.failover = hiddenFailover{lastEpoch: wanted}
-		return nil, errFindingFailover
-	}
-	t.failover = hiddenFailover{}
-	start := max(found.start, end)
-	if found.start < 0 || start >= b.BaseOffset() {
-		return nil, nil
-	}
-	o := record.NewOptions(start)
-	o.LeaderEpoch = b.LeaderEpoch()
-	builder := record.NewBuilder(o)
-	builder.SetLastOffset(start)
-	builder.SetMaxTimestamp(b.MaxTimestamp())
-	return builder.Build(), nil
+	return found, nil
 }
 
-// findFailovers completes the field failover of the probes that have one.
-func (l leader) findFailovers(ctx context.Context, probes []*probe) {
-	probes = selectProbes(probes, func(p *probe) bool { return p.failover != hiddenFailover{} })
-	for _, p := range probes {
-		p.failover.start = kafka.UnknownOffset
-		p.failover.isKnown = true
+// placeholdersBefore returns the placeholders for the hole between a batch and a log with the given end and epoch. It
+// sends one request for each epoch in that hole.
+func (t *task) placeholdersBefore(
+	ctx context.Context, b record.Batch, end kafka.Offset, lastEpoch kafka.LeaderEpoch,
+) (placeholders []byte, _ error) {
+	t.worker.waitingSinceMs.Store(time.Now().UnixMilli())
+	defer t.worker.waitingSinceMs.Store(0)
+	// Go backward through the epochs. next is the start of the one that follows.
+	epoch, next := b.LeaderEpoch(), b.BaseOffset()+1
+	for n := 0; epoch > lastEpoch && next > end; n++ {
+		if n == maxHiddenEpochs {
+			return nil, fmt.Errorf("the source has more than %d leader epochs without records", maxHiddenEpochs)
+		}
+		previous, start, err := t.lookUpStart(ctx, epoch)
+		if err != nil {
+			return nil, fmt.Errorf("cannot look up the start of the leader epoch %d: %w", epoch, err)
+		}
+		if start < 0 || start >= next {
+			break // The source knows no earlier epochs.
+		}
+		next = max(start, end)
+		if next < b.BaseOffset() {
+			placeholders = slices.Concat(newPlaceholder(next, epoch, b.MaxTimestamp()), placeholders)
+		}
+		epoch = min(previous, epoch-1)
 	}
-	l.lookUpEpochs(ctx, probes, func(p *probe) kafka.LeaderEpoch { return p.failover.lastEpoch },
+	return placeholders, nil
+}
+
+// lookUpStart returns the source's epoch before a given one, and the offset at which the given one begins. The offset
+// is -1 if the source does not tell.
+func (t *task) lookUpStart(
+	ctx context.Context, epoch kafka.LeaderEpoch,
+) (previous kafka.LeaderEpoch, start kafka.Offset, _ error) {
+	p := &probe{tp: t.tp, route: t.route}
+	start = kafka.UnknownOffset
+	// The worker's own connection is busy with the response that is being applied.
+	leader{client: t.worker.link.source.lookups, id: t.route.leader}.lookUpEpochs(ctx, []*probe{p},
+		func(*probe) kafka.LeaderEpoch { return epoch - 1 },
 		func(p *probe, got *kmsg.OffsetForLeaderEpochResponseTopicPartition) {
 			p.err = sourceError(got.ErrorCode)
 			if p.err == nil {
-				p.failover.start = kafka.Offset(got.EndOffset)
+				previous = kafka.LeaderEpoch(got.LeaderEpoch)
+				start = kafka.Offset(got.EndOffset)
 			}
 		})
+	return previous, start, p.err
+}
+
+// newPlaceholder returns a placeholder for one offset. The source's own can cover more, but it does not tell how many.
+func newPlaceholder(offset kafka.Offset, epoch kafka.LeaderEpoch, timestampMs int64) []byte {
+	o := record.NewOptions(offset)
+	o.LeaderEpoch = epoch
+	b := record.NewBuilder(o)
+	b.SetLastOffset(offset)
+	b.SetMaxTimestamp(timestampMs)
+	return b.Build()
 }

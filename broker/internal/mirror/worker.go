@@ -94,7 +94,7 @@ func (w *worker) run(ctx context.Context) {
 		}
 		wait := min(w.compareDue(ctx), w.resumePaused(ctx))
 		if next, ok := w.core.Next(time.Now()); ok {
-			w.throttle(ctx, w.fetch(&next, min(wait, fetchWait)))
+			w.throttle(ctx, w.fetch(ctx, &next, min(wait, fetchWait)))
 		} else {
 			w.wake.Wait(ctx, wait)
 		}
@@ -136,13 +136,12 @@ func (w *worker) compareDue(ctx context.Context) time.Duration {
 	for s := range w.failed {
 		if !s.retryAt.After(time.Now()) {
 			due = append(due, s)
-			probes = append(probes, s.newProbe())
+			probes = append(probes, newProbe(s.replica, s.route, s.replica.Log().LogEndOffset()))
 		}
 	}
 	if len(due) > 0 {
 		w.waitingSinceMs.Store(time.Now().UnixMilli())
 		w.leader.compare(ctx, probes)
-		w.leader.findFailovers(ctx, probes)
 		w.recordGaps(ctx, due, probes)
 		w.waitingSinceMs.Store(0)
 	}
@@ -235,7 +234,7 @@ func (w *worker) resumePaused(ctx context.Context) time.Duration {
 }
 
 // fetch sends one request, applies its response, and returns the number of record bytes in it.
-func (w *worker) fetch(next *fetcher.Request, wait time.Duration) (size int) {
+func (w *worker) fetch(ctx context.Context, next *fetcher.Request, wait time.Duration) (size int) {
 	sent, done := time.Now(), make(chan error, 1)
 	w.waitingSinceMs.Store(sent.UnixMilli())
 	var elapsed time.Duration
@@ -243,7 +242,7 @@ func (w *worker) fetch(next *fetcher.Request, wait time.Duration) (size int) {
 		elapsed = time.Since(sent)
 		if err == nil { // The records are valid only during this callback.
 			w.waitingSinceMs.Store(0)
-			size, err = w.applyResponse(resp.(*kmsg.FetchResponse))
+			size, err = w.applyResponse(ctx, resp.(*kmsg.FetchResponse))
 		}
 		done <- err
 	})
@@ -340,7 +339,7 @@ func (w *worker) newRequest(next *fetcher.Request, wait time.Duration) *kmsg.Fet
 	return req
 }
 
-func (w *worker) applyResponse(resp *kmsg.FetchResponse) (size int, _ error) {
+func (w *worker) applyResponse(ctx context.Context, resp *kmsg.FetchResponse) (size int, _ error) {
 	if err := sourceError(resp.ErrorCode); err != nil {
 		return 0, err
 	}
@@ -353,7 +352,14 @@ func (w *worker) applyResponse(resp *kmsg.FetchResponse) (size int, _ error) {
 			return
 		}
 		size += len(got.RecordBatches)
-		if s.do(func() error { return s.apply(got) }) != nil {
+		placeholders, lookupErr := s.findPlaceholders(ctx, got.RecordBatches)
+		err := s.do(func() error {
+			if lookupErr != nil {
+				return lookupErr
+			}
+			return s.apply(got, placeholders)
+		})
+		if err != nil {
 			w.retryLater(s, now)
 			return
 		}

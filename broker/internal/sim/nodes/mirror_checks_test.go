@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -15,6 +16,8 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/sim"
+	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
+	"moldau.dev/moldau/broker/internal/storage/segment"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/record"
 	"moldau.dev/moldau/test/harness/history"
@@ -24,6 +27,7 @@ import (
 type logCopy struct {
 	start, committed, end kafka.Offset
 	batches               []byte
+	epochs                []leaderepoch.Entry
 }
 
 func (m *machine) copyLog(tp kafka.TopicPartition) (logCopy, error) {
@@ -32,6 +36,7 @@ func (m *machine) copyLog(tp kafka.TopicPartition) (logCopy, error) {
 		return logCopy{}, err
 	}
 	l := logCopy{start: log.LogStartOffset(), committed: log.HighWatermark(), end: log.LogEndOffset()}
+	l.epochs = log.Epochs()
 	l.batches, err = m.readBatches(tp, l.start)
 	return l, cmp.Or(err, log.Offline())
 }
@@ -64,11 +69,40 @@ func compareOverlap(topic string, source, mirror logCopy) error {
 		case bytes.Equal(got, want), isCompacted(topic) && (want == nil || differByCompaction(got, want)):
 		case want == nil:
 			return fmt.Errorf("the source lacks the batch %v", got)
+		case isCompacted(topic) && beginSameEpoch(got, want):
 		default:
 			return fmt.Errorf("the batch %v is %v in the source", got, want)
 		}
 	}
+	return compareFailovers(source, mirror, from, to)
+}
+
+// beginSameEpoch reports whether one of two batches at the same offset is the placeholder that a mirror writes for the
+// other. A fetch does not return placeholders, so a mirror knows only their first offset and their epoch. After a
+// failover, that mirror is the source.
+func beginSameEpoch(a, b record.Batch) bool {
+	arePlaceholders := segment.IsPlaceholder(a) && segment.IsPlaceholder(b)
+	return arePlaceholders && min(a.LastOffsetDelta(), b.LastOffsetDelta()) == 0 && a.LeaderEpoch() == b.LeaderEpoch()
+}
+
+// compareFailovers checks that each epoch after a failover begins at the same offset in both logs, where both have the
+// offsets around it. A later failback relies on that.
+func compareFailovers(source, mirror logCopy, from, to kafka.Offset) error {
+	if want, got := source.failovers(from, to), mirror.failovers(from, to); !slices.Equal(got, want) {
+		return fmt.Errorf("the failovers are at the offsets %v, and at %v in the source", got, want)
+	}
 	return nil
+}
+
+// failovers returns the offsets in (from, to) at which the leader epoch rises by more than elections would raise it.
+func (l logCopy) failovers(from, to kafka.Offset) (offsets []kafka.Offset) {
+	for i := 1; i < len(l.epochs); i++ {
+		e := l.epochs[i]
+		if from < e.StartOffset && e.StartOffset < to && e.Epoch-l.epochs[i-1].Epoch >= kafka.RestoreEpochGap {
+			offsets = append(offsets, e.StartOffset)
+		}
+	}
+	return offsets
 }
 
 // differByCompaction reports whether two batches agree in the fields that compaction keeps.
