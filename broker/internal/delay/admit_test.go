@@ -173,9 +173,9 @@ func TestQueueRejectsDelayedRecordsAndLogsThat(t *testing.T) {
 		_, err := CheckQueued("target", batchOf(delayed(nil, nil)))
 		wantError(t, "a delayed record", err, kerr.InvalidRecord)
 		f.service.LogRejection(f.name, kerr.NotEnoughReplicas)
-		f.wantLogged("rejected", 0)
+		f.logged.Want(f.t, "rejected", 0)
 		f.service.LogRejection(f.name, err)
-		f.wantLogged("rejected", 1)
+		f.logged.Want(f.t, "rejected", 1)
 	})
 }
 

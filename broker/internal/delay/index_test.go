@@ -132,7 +132,7 @@ func TestIndexRecoversFromFailures(t *testing.T) {
 		wantMessage(t, f.view(nil), "not loaded")
 		must.OK(t, f.catchUp(2))
 		wantEqual(t, "waiting records", f.schedule.Waiting, 2)
-		f.wantLogged("Rebuilding", 2)
+		f.logged.Want(f.t, "Rebuilding", 2)
 	})
 }
 
@@ -148,7 +148,7 @@ func TestOnlyTheLeaderReadsATierWithShortLivedTombstones(t *testing.T) {
 		f.broker.Elect("delayed", kafka.NoNode)
 		must.OK(t, f.step())
 		wantEqual(t, "the follower's held offset", f.replica.Log().HeldFrom(storage.Index), 1)
-		f.wantLogged("Rebuilding", 0)
+		f.logged.Want(f.t, "Rebuilding", 0)
 	})
 }
 

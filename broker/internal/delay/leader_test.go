@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -21,6 +20,7 @@ import (
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/replica/replicatest"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/capture"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension"
@@ -33,12 +33,10 @@ import (
 type fixture struct {
 	*leader
 	t        *testing.T
+	logged   capture.Buffer
 	broker   *replicatest.Broker
 	to       *replica.Replica
 	isPaused bool
-
-	logMu sync.Mutex // logMu guards log.
-	log   strings.Builder
 }
 
 var (
@@ -60,7 +58,7 @@ func withFixture(t *testing.T, test func(*testing.T, *fixture)) {
 func (f *fixture) start(r *replica.Replica) {
 	s := NewService(Options{
 		NodeID: replicatest.NodeID, Replicas: f.broker.Replicas, TopicConfig: f.broker.Config,
-		Clock: steadyclock.New(nil), Logger: slog.New(slog.NewTextHandler(f, nil)),
+		Clock: steadyclock.New(nil), Logger: slog.New(slog.NewTextHandler(&f.logged, nil)),
 		OpenDB:   func() (localstore.DB, error) { return localstore.Memory("", nil) },
 		IsPaused: func() bool { return f.isPaused },
 	})
@@ -83,19 +81,6 @@ func secondPartition(topic string) metadata.Record {
 		TopicID: replicatest.TopicID(topic), PartitionID: 1, Replicas: self, ISR: self, Leader: replicatest.NodeID,
 		Directories: make([]kafka.UUID, 1),
 	}
-}
-
-func (f *fixture) Write(line []byte) (int, error) {
-	f.logMu.Lock()
-	defer f.logMu.Unlock()
-	return f.log.Write(line)
-}
-
-func (f *fixture) wantLogged(text string, times int) {
-	f.t.Helper()
-	f.logMu.Lock()
-	defer f.logMu.Unlock()
-	wantEqual(f.t, "log lines with "+text, strings.Count(f.log.String(), text), times)
 }
 
 func wantEqual[T comparable](t *testing.T, subject string, got, want T) {
@@ -359,7 +344,7 @@ func TestDeliveriesFollowTheNumberOfPartitionsOfTheTarget(t *testing.T) {
 		f.runFor(time.Second)
 		f.expect("2")
 		wantEqual(t, "lost records", f.service.Lost.Load(), 0)
-		f.wantLogged("disagree", 0)
+		f.logged.Want(f.t, "disagree", 0)
 	})
 }
 
@@ -375,7 +360,7 @@ func TestOutboxIsDroppedOnlyIfTheTargetIsAheadAndLacksNothing(t *testing.T) {
 			must.OK(t, f.restart(*f.schedule.Outbox, result))
 			f.runFor(time.Second)
 			f.expect(want...)
-			f.wantLogged("disagree", 1)
+			f.logged.Want(f.t, "disagree", 1)
 		})
 	}
 }

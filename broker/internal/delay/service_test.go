@@ -90,7 +90,7 @@ func TestServiceRunsADelayTopicUntilItIsDeleted(t *testing.T) {
 		wantEqual(t, "in use after the deletion", s.IsInUse(), false)
 		wantEqual(t, "running partitions", len(s.allPartitions()), 0)
 		time.Sleep(10 * time.Second)
-		f.wantLogged("Cannot write the index", 1)
+		f.logged.Want(f.t, "Cannot write the index", 1)
 	})
 }
 
@@ -106,7 +106,7 @@ func TestProblemIsReportedWhileItLasts(t *testing.T) {
 		f.write("a", "1", 0)
 		wantEqual(t, "a problem during a failover", hasProblemAfter(problemDelay-time.Second), false)
 		wantEqual(t, "a problem later", hasProblemAfter(4*time.Second), true)
-		f.wantLogged("makes no progress", 1)
+		f.logged.Want(f.t, "makes no progress", 1)
 		f.broker.Elect("target", replicatest.NodeID)
 		wantEqual(t, "a problem after the election", hasProblemAfter(time.Second), false)
 		f.expect("1")
@@ -207,7 +207,7 @@ func TestWrongClockIsLoggedOnce(t *testing.T) {
 			jump.Store(int64(test.jump))
 			time.Sleep(time.Second)
 			wantEqual(t, "the offset", f.service.ClockOffset(), test.want)
-			f.wantLogged("The system clock has jumped", test.warnings)
+			f.logged.Want(f.t, "The system clock has jumped", test.warnings)
 		})
 	}
 }

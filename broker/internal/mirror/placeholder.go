@@ -31,8 +31,8 @@ func hidesFailover(end kafka.Offset, epoch kafka.LeaderEpoch, b record.Batch) bo
 	return b.BaseOffset() > end && isFailover(epoch, b.LeaderEpoch())
 }
 
-// findPlaceholders returns the placeholders that belong before fetched batches, by the base offsets of these batches. It
-// can wait for the source, so the caller must not hold the partition's lock.
+// findPlaceholders returns the placeholders that belong before fetched batches, by the base offsets of these batches.
+// It can wait for the source, so the caller must not hold the partition's lock.
 func (t *task) findPlaceholders(ctx context.Context, batches []byte) (map[kafka.Offset][]byte, error) {
 	if t.route.epoch < 0 {
 		return nil, nil // The source has no leader epochs.

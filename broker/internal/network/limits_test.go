@@ -1,7 +1,6 @@
 package network
 
 import (
-	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -16,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"moldau.dev/moldau/internal/base/capture"
 	"moldau.dev/moldau/internal/base/race"
 )
 
@@ -81,7 +81,7 @@ func TestInvalidFramesAreRejectedAndLogged(t *testing.T) {
 	eachTransport(t, func(t *testing.T, w transport) {
 		limits := DefaultLimits()
 		limits.MaxRequestBytes = 1000
-		var log syncBuffer
+		var log capture.Buffer
 		_, address := w.start(t, Options{
 			Handler: handlerFunc(echo),
 			Limits:  limits,
@@ -102,7 +102,7 @@ func TestInvalidFramesAreRejectedAndLogged(t *testing.T) {
 			{"PROXY TCP4 1.2.3.4 5.6.7.8 9 10\r\n", "PROXY protocol"},
 		}
 		for _, test := range tests {
-			log.reset()
+			log.Reset()
 			c := w.dial(t, address)
 			if _, err := c.Write([]byte(test.send)); err != nil {
 				t.Fatal(err)
@@ -113,29 +113,6 @@ func TestInvalidFramesAreRejectedAndLogged(t *testing.T) {
 			}
 		}
 	})
-}
-
-type syncBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (b *syncBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.b.Write(p)
-}
-
-func (b *syncBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.b.String()
-}
-
-func (b *syncBuffer) reset() {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.b.Reset()
 }
 
 // The server must not allocate the announced size of a frame before the bytes arrive.
@@ -314,7 +291,7 @@ func TestIdleConnectionsAreEvictedNearOpenFilesLimit(t *testing.T) {
 		limits := DefaultLimits()
 		limits.OpenFiles = OpenFiles{Connections: 16, Limit: 64}
 		observer := newCounters()
-		var log syncBuffer
+		var log capture.Buffer
 		s := serveOn(t, Options{
 			Handler:  handlerFunc(echo),
 			Limits:   limits,

@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"moldau.dev/moldau/internal/base/capture"
 	"moldau.dev/moldau/internal/base/testtier"
 )
 
@@ -396,7 +397,7 @@ func TestResponseFromTruncatedFileClosesConnection(t *testing.T) {
 	eachTransport(t, func(t *testing.T, w transport) {
 		f, _ := segmentFile(t, 1<<20)
 		for _, size := range []int64{2 << 20, 1<<20 - 50} {
-			var log syncBuffer
+			var log capture.Buffer
 			_, address := w.start(t, Options{
 				Handler: filePartsHandler(f, size),
 				Logger:  slog.New(slog.NewTextHandler(&log, nil)),

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"log/slog"
 	"reflect"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -23,6 +22,7 @@ import (
 	"moldau.dev/moldau/broker/internal/replica/replicatest"
 	"moldau.dev/moldau/broker/internal/storage/producerstate"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/capture"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/simnet"
 	"moldau.dev/moldau/internal/kafka"
@@ -48,14 +48,12 @@ var (
 type fixture struct {
 	*Service
 	t        *testing.T
+	logged   capture.Buffer
 	net      *simnet.Network
 	settings atomic.Pointer[config.TransactionSettings]
 	lastID   atomic.Int64
 	// groupErr is the group coordinator's result for a marker.
 	groupErr error
-
-	logMu sync.Mutex // logMu guards log.
-	log   strings.Builder
 }
 
 // withFixture runs a subtest in virtual time.
@@ -80,7 +78,7 @@ func withFixture(t *testing.T, name string, test func(*testing.T, *fixture)) {
 				NextProducerID: func(context.Context) (kafka.ProducerID, error) {
 					return kafka.ProducerID(f.lastID.Add(1)), nil
 				},
-				Logger: slog.New(slog.NewTextHandler(f, nil)),
+				Logger: slog.New(slog.NewTextHandler(&f.logged, nil)),
 			})
 			var running sync.WaitGroup
 			running.Go(func() { f.Run(t.Context()) })
@@ -94,19 +92,6 @@ func withFixture(t *testing.T, name string, test func(*testing.T, *fixture)) {
 }
 
 func (f *fixture) EndTransaction(_ int32, _ coordinator.Marker, done func(error)) { done(f.groupErr) }
-
-func (f *fixture) Write(line []byte) (int, error) {
-	f.logMu.Lock()
-	defer f.logMu.Unlock()
-	return f.log.Write(line)
-}
-
-func (f *fixture) wantLogged(text string, times int) {
-	f.t.Helper()
-	f.logMu.Lock()
-	defer f.logMu.Unlock()
-	wantEqual(f.t, "log lines with "+text, strings.Count(f.log.String(), text), times)
-}
 
 func (f *fixture) configure(change func(*config.TransactionSettings)) {
 	settings := *f.settings.Load()

@@ -80,7 +80,7 @@ func TestLeaderEndsOnlyTransactionsThatGetNoMarker(t *testing.T) {
 			wantEqual(t, "the transaction", f.outcome(), test.want)
 			wantEqual(t, "it was counted", f.Stats.HangingEnded.Load() == 1, test.want != "open")
 			wantEqual(t, "it awaits the second phase", f.AwaitsSecondPhase(local), false)
-			f.wantLogged("open for", 0)
+			f.logged.Want(f.t, "open for", 0)
 		})
 	}
 }
@@ -110,14 +110,14 @@ func TestLateTransactionIsReported(t *testing.T) {
 		f.produce(writer)
 		time.Sleep(time.Minute + f.opts.Config().TransactionMaxTimeout + lateTransactionMargin)
 		wantEqual(t, "late partitions at the limit", f.Stats.LatePartitions.Load(), 0)
-		f.wantLogged("open for", 0)
+		f.logged.Want(f.t, "open for", 0)
 		time.Sleep(2 * time.Minute)
 		wantEqual(t, "late partitions", f.Stats.LatePartitions.Load(), 1)
-		f.wantLogged("could not be queried", 2)
+		f.logged.Want(f.t, "could not be queried", 2)
 		f.serveListing(listingOf(remoteID, txnstate.Ongoing, 5, local))
 		time.Sleep(time.Minute)
-		f.wantLogged("could not be queried", 2)
-		f.wantLogged("longer than transaction.max.timeout.ms", 1)
+		f.logged.Want(f.t, "could not be queried", 2)
+		f.logged.Want(f.t, "longer than transaction.max.timeout.ms", 1)
 	})
 }
 

@@ -106,7 +106,7 @@ func TestMarkersAreResentUntilEveryPartitionHasOne(t *testing.T) {
 			wantEqual(t, "the local transaction", f.outcome(), name)
 			wantEqual(t, "leaderless markers", f.Stats.Leaderless.Load(), 1)
 			wantEqual(t, "ending transactions", f.Stats.Ending.Load(), 1)
-			f.wantLogged("markers could not be written", 1)
+			f.logged.Want(f.t, "markers could not be written", 1)
 
 			f.apply(election(leaderless, other))
 			time.Sleep(time.Second)

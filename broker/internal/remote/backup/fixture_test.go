@@ -30,6 +30,7 @@ import (
 	"moldau.dev/moldau/broker/internal/replica/replicatest"
 	"moldau.dev/moldau/broker/internal/storage/leaderepoch"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/capture"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/simnet"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -73,7 +74,7 @@ type fixture struct {
 	store    *memstore.Store
 	groups   fakeGroups
 	settings atomic.Pointer[config.Broker]
-	logs     logBuffer
+	logs     capture.Buffer
 }
 
 // withFixture runs a test in virtual time, with a broker of the cluster "own", which owns the store.
@@ -433,24 +434,6 @@ func (g *fakeGroups) Restore(_ context.Context, saved group.Saved) error {
 	}
 	g.restored = append(g.restored, saved)
 	return nil
-}
-
-type logBuffer struct {
-	mu   sync.Mutex
-	text []byte
-}
-
-func (b *logBuffer) Write(line []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.text = append(b.text, line...)
-	return len(line), nil
-}
-
-func (b *logBuffer) count(text string) int {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return strings.Count(string(b.text), text)
 }
 
 func equal[T any](t *testing.T, what string, got, want T) {

@@ -62,13 +62,13 @@ func TestCleanupResumesAndWarnsOncePerOutage(t *testing.T) {
 		time.Sleep(interval + 1)
 		f.configure(func(*config.Broker) {})
 		time.Sleep(interval)
-		equal(f.t, "warnings without a failure", f.logs.count("Cannot delete"), 0)
+		equal(f.t, "warnings without a failure", f.logs.Count("Cannot delete"), 0)
 		f.putPoint("own", part{})
 		f.failStore(memstore.Delete)
 		time.Sleep(3 * interval)
 		f.failStore()
 		time.Sleep(interval)
-		equal(f.t, "warnings", f.logs.count("Cannot delete"), 1)
+		equal(f.t, "warnings", f.logs.Count("Cannot delete"), 1)
 		equal(f.t, "journal", f.takeJournal(), "")
 	})
 }
@@ -150,6 +150,6 @@ func TestStatusReportsAnOverduePoint(t *testing.T) {
 			storetag.DisklessStatus{JournalLagMs: overduePointIntervals * f.journalInterval().Milliseconds()})
 		time.Sleep(3 * f.journalInterval())
 		equal(f.t, "above the limit", f.disklessStatus().JournalError, errPointOverdue.Error())
-		equal(f.t, "warnings", f.logs.count("is overdue"), 1)
+		equal(f.t, "warnings", f.logs.Count("is overdue"), 1)
 	})
 }

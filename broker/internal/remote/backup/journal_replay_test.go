@@ -149,9 +149,9 @@ func TestLostPartitionRecoversAllKnownRecordsOrStaysOffline(t *testing.T) {
 			}
 			f.failEachOperation(func() error { return f.replayJournal(r) })
 			equal(f.t, name, f.committedRange(r), test.want)
-			equal(f.t, name+": loss is logged", f.logs.count("partition="+name+"-0 missing=") > 0, test.missing != "")
+			equal(f.t, name+": loss is logged", f.logs.Count("partition="+name+"-0 missing=") > 0, test.missing != "")
 		}
-		equal(f.t, "logged recoveries", f.logs.count("Recovered the records"), 3)
+		equal(f.t, "logged recoveries", f.logs.Count("Recovered the records"), 3)
 	})
 }
 

@@ -91,7 +91,7 @@ func TestFlushReturnsOnlyWhenTheJournalHasTheBatchesOfThisLeader(t *testing.T) {
 		}
 		equal(f.t, "lag", f.disklessStatus().JournalLagMs, 3000)
 		checkLines(f.t, "status", []string{f.disklessStatus().JournalError}, injected)
-		equal(f.t, "warnings", f.logs.count("Cannot write the journal"), 1)
+		equal(f.t, "warnings", f.logs.Count("Cannot write the journal"), 1)
 
 		f.failStore()
 		checkError(f.t, "retry", f.FlushJournal(f.ctx, r, 2), "")

@@ -150,8 +150,8 @@ func TestRestoreImportsTheLatestPointDespiteFailuresOfTheController(t *testing.T
 		equal(f.t, "has ACLs", (&content{image: f.opts.Metadata.Image()}).hasACLs(), true)
 		equal(f.t, "has connectors", report.HasConnectors, false)
 		checkError(f.t, "ownership", f.opts.Tier.CheckWritable(), "")
-		equal(f.t, "warnings", f.logs.count("level=WARN"), 2)
-		equal(f.t, "journal reports", f.logs.count("has read the journal"), 1)
+		equal(f.t, "warnings", f.logs.Count("level=WARN"), 2)
+		equal(f.t, "journal reports", f.logs.Count("has read the journal"), 1)
 		before := f.opts.Metadata.Image()
 		f.apply(election(kafka.ConsumerOffsetsTopic, 1), lowerBroker)
 		checkError(f.t, "moved coordinator", f.restorer().checkLeaders(f.ctx, before, nil), "a new leader")
@@ -230,7 +230,7 @@ func TestRestoreCompletesWithMissingRecordsOnlyIfAskedTo(t *testing.T) {
 		must.Get(f.restore())(f.t)
 		equal(f.t, "offset", f.groups.restored[0].Offsets[0].Offset, 0)
 		for _, warning := range []string{"skipped damaged", "are paused", "mirrored topics", "fewer replicas"} {
-			equal(f.t, warning, f.logs.count(warning) > 0, true)
+			equal(f.t, warning, f.logs.Count(warning) > 0, true)
 		}
 	})
 }

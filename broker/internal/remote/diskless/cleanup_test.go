@@ -61,7 +61,7 @@ func TestCleanupDeletesOnlyObjectsThatNoLogOrRestoreNeeds(t *testing.T) {
 		}
 		status := f.Status().Cleanup
 		wantEqual(t, "the status", []any{status.Objects, status.Deleted, status.Error}, []any{4, int64(1), ""})
-		f.wantLogged("Cannot delete", 0)
+		f.logged.Want(f.t, "Cannot delete", 0)
 
 		results := o.handleAppends([]appendArgs{
 			{target: targetOf(remote, 0), batch: record.NewReference(newBatch("1"), unused, 0)},
@@ -103,7 +103,7 @@ func TestCleanupDeletesNothingWhileAnyStepFails(t *testing.T) {
 			passRounds(4)
 			wantEqual(t, "the object exists", f.has(key), true)
 			wantEqual(t, "the status has an error", f.Status().Cleanup.Error != "", true)
-			f.wantLogged("Cannot delete", 1)
+			f.logged.Want(f.t, "Cannot delete", 1)
 		})
 	}
 }

@@ -24,6 +24,7 @@ import (
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/broker/internal/replica/replicatest"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/capture"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/simnet"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -49,13 +50,13 @@ var errInjected = errors.New("injected failure")
 type fixture struct {
 	*Service
 	t           *testing.T
+	logged      capture.Buffer
 	bucket      *memstore.Store
 	net         *simnet.Network
 	session     Session
 	isRestoring atomic.Bool
 
 	eventsMu sync.Mutex // eventsMu guards the fields below.
-	log      strings.Builder
 	// calls holds the calls that have arrived from the network.
 	calls []message
 }
@@ -79,7 +80,7 @@ func newFixture(t *testing.T, bucket *memstore.Store, net *simnet.Network) *fixt
 	}}}
 	replicas := replicatest.Start(t).Replicas
 	o := Options{
-		NodeID: self, Replicas: replicas, FS: memfs.New(), Dir: "/", Logger: slog.New(slog.NewTextHandler(f, nil)),
+		NodeID: self, Replicas: replicas, FS: memfs.New(), Dir: "/", Logger: slog.New(slog.NewTextHandler(&f.logged, nil)),
 		Brokers: peer.Options{
 			Dial:    net.Host("self").DialContext,
 			Address: func(id kafka.NodeID) (string, bool) { return "other:9092", id == other },
@@ -143,19 +144,6 @@ func (f *fixture) startOther() *fixture {
 		return o.Handle(ctx, payload)
 	})
 	return o
-}
-
-func (f *fixture) Write(line []byte) (int, error) {
-	f.eventsMu.Lock()
-	defer f.eventsMu.Unlock()
-	return f.log.Write(line)
-}
-
-func (f *fixture) wantLogged(text string, times int) {
-	f.t.Helper()
-	f.eventsMu.Lock()
-	defer f.eventsMu.Unlock()
-	wantEqual(f.t, "log lines with "+text, strings.Count(f.log.String(), text), times)
 }
 
 func (f *fixture) apply(records ...metadata.Record) {

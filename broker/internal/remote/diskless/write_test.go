@@ -104,20 +104,20 @@ func TestOutageOfTheStoreIsReportedOnce(t *testing.T) {
 	withFixture(t, "", func(t *testing.T, f *fixture) {
 		r := f.create("a", self)
 		must.OK(t, f.produce(writeTo(r, "1")))
-		f.wantLogged("Cannot upload", 0)
+		f.logged.Want(f.t, "Cannot upload", 0)
 		f.failObjects(memstore.Create, alwaysFail)
 		for range 2 {
 			wantError(t, "a write", f.produce(writeTo(r, "2")), errUploadFailed)
-			f.wantLogged("Cannot upload", 1)
+			f.logged.Want(f.t, "Cannot upload", 1)
 		}
 		wantEqual(t, "rejected batches", f.Status().RejectedBatches, 2)
 		wantEqual(t, "the status has an error", f.Status().UploadError != "", true)
 		f.uploadedAt = f.uploadedAt.Add(-5 * time.Minute)
 		wantEqual(t, "an old error", f.Status().UploadError, "")
-		f.wantLogged("work again", 0)
+		f.logged.Want(f.t, "work again", 0)
 		f.bucket.SetFaults(memstore.Faults{})
 		must.OK(t, f.produce(writeTo(r, "3")))
-		f.wantLogged("work again", 1)
+		f.logged.Want(f.t, "work again", 1)
 	})
 }
 

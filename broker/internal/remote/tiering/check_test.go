@@ -66,7 +66,7 @@ func TestCheckReportsDamageUntilTheSegmentIsRepairedOrDeleted(t *testing.T) {
 		status := f.check(verifying, verdict.Proven)
 		f.want("objects", status.Objects, len(f.store.Keys())-1)
 		f.want("segments, checked and orphans", []int{status.Segments, status.Checked, status.Orphans}, "[2 2 0]")
-		f.wantLogged("level=", 0)
+		f.logged.Want(f.t, "level=", 0)
 
 		f.store.Damage(f.key(0, ".log"), batchSize-2)
 		f.check(listOnly, verdict.Proven)
@@ -75,7 +75,7 @@ func TestCheckReportsDamageUntilTheSegmentIsRepairedOrDeleted(t *testing.T) {
 		f.check(listOnly, verdict.Disproven, 0, 1)
 		f.store.Damage(f.key(0, ".log"), batchSize-2)
 		f.check(verifying, verdict.Disproven, 1)
-		f.wantLogged("A remote segment is damaged", 2)
+		f.logged.Want(f.t, "A remote segment is damaged", 2)
 		f.want("key", f.m.Status(func(string) bool { return true }).Damaged[0].Key, f.key(1, ".log"))
 		f.transition(remotemeta.DeleteStarted, f.segments()[1])
 		f.check(listOnly, verdict.Proven)
@@ -105,7 +105,7 @@ func TestIncompleteCheckProvesNothing(t *testing.T) {
 			f.failStore(op.Kind, op.Key)
 			f.check(storetag.CheckArgs{Verify: true, DeleteOrphans: true}, verdict.Unknown)
 		}
-		f.wantLogged("The check of the object store has failed", 5)
+		f.logged.Want(f.t, "The check of the object store has failed", 5)
 		f.repairStore()
 
 		original, _ := f.store.Get(ownerKey(1))
@@ -118,7 +118,7 @@ func TestIncompleteCheckProvesNothing(t *testing.T) {
 
 		f.before(memstore.List, "", func() { f.transition(remotemeta.DeleteStarted, f.segments()[0]) })
 		f.check(listOnly, verdict.Proven)
-		f.wantLogged("A remote segment is damaged", 0)
+		f.logged.Want(f.t, "A remote segment is damaged", 0)
 		f.m.opts.Referenced = func(context.Context, func(remotemeta.Partition, *remotemeta.Segment)) error {
 			return restorepoint.ErrDamaged
 		}
@@ -131,7 +131,7 @@ func TestCheckDeletesOnlyOldOrphansOnRequestOfTheOwner(t *testing.T) {
 		f.upload("a1 |")
 		old := f.putOrphan()
 		f.want("deleted orphans before a restore", f.check(deleting, verdict.Proven).DeletedOrphans, 0)
-		f.wantLogged("objects that no segment refers to", 1)
+		f.logged.Want(f.t, "objects that no segment refers to", 1)
 		f.completeRestore()
 		recent := f.putOrphan()
 		status := f.check(listOnly, verdict.Proven)
@@ -150,7 +150,7 @@ func TestCheckDeletesOnlyOldOrphansOnRequestOfTheOwner(t *testing.T) {
 		f.want("orphans of a neighbor", f.check(deleting, verdict.Proven).Orphans, 0)
 		f.store.Remove("kafka-" + ownerKey(1))
 		f.want("deleted orphans", f.check(deleting, verdict.Proven).DeletedOrphans, 1)
-		f.wantLogged("Deleted orphans", 1)
+		f.logged.Want(f.t, "Deleted orphans", 1)
 		f.want("the old orphan exists", slices.Contains(f.store.Keys(), old), false)
 
 		f.before(memstore.List, "", func() { f.upload("b1 |") })
@@ -195,7 +195,7 @@ func TestOnlyACompleteCheckClearsDamageOfDisklessObjects(t *testing.T) {
 		f.check(listOnly, verdict.Disproven, tooMany[:maxDamaged]...)
 		find(nil)
 		f.check(listOnly, verdict.Proven)
-		f.wantLogged("Objects of diskless topics are missing", 3)
+		f.logged.Want(f.t, "Objects of diskless topics are missing", 3)
 	})
 }
 

@@ -78,7 +78,7 @@ func TestCompactionRewritesOnlyChangedAndPartlyHiddenSegmentsAndTheLast(t *testi
 		replaced := strings.Fields(ranges(f.term().view().Superseded))
 		f.want("replaced segments", slices.Sorted(slices.Values(replaced)), "[1-2 3-5 5-7 7-8]")
 		f.want("records", f.remoteRecords(), "0:a1 2:b2 3:c1 4:d1 5:e1 6:f1 7:g1")
-		f.wantLogged(fmt.Sprintf("startBytes=%d endBytes=%d", 8*batchSize, 7*batchSize+record.HeaderSize), 1)
+		f.logged.Want(f.t, fmt.Sprintf("startBytes=%d endBytes=%d", 8*batchSize, 7*batchSize+record.HeaderSize), 1)
 	})
 }
 

@@ -25,6 +25,7 @@ import (
 	"moldau.dev/moldau/broker/internal/replica/replicatest"
 	"moldau.dev/moldau/broker/internal/storage"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/capture"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/simnet"
 	"moldau.dev/moldau/internal/base/vfs/memfs"
@@ -44,6 +45,7 @@ var errInjected = errors.New("injected failure")
 type fixture struct {
 	*replicatest.Broker
 	t        *testing.T
+	logged   capture.Buffer
 	m        *Manager
 	store    *memstore.Store
 	settings atomic.Pointer[config.Broker]
@@ -58,7 +60,6 @@ type fixture struct {
 	// refused is the kind of request to the metadata topic that fails, or kmsg.ApiVersions if none does.
 	refused kmsg.Key
 	leader  fakeLeader
-	output  strings.Builder
 }
 
 var defaultSettings = sync.OnceValue(func() *config.Broker {
@@ -87,7 +88,7 @@ func withNewCluster(t *testing.T, test func(*fixture)) {
 			CreateTopic: f.createMetadataTopic, ReportView: f.reportView, Journal: fakeJournal{},
 			CurrentImage: func(context.Context) (*metadata.Image, error) { return f.Replicas.Image(), nil },
 			CheckObjects: func(context.Context, ObjectCheck) (int, error) { return 0, nil },
-			Logger:       slog.New(slog.NewTextHandler(f, nil)),
+			Logger:       slog.New(slog.NewTextHandler(&f.logged, nil)),
 		}))(t)
 		t.Cleanup(func() {
 			f.m.cancel()
@@ -164,12 +165,6 @@ func (f *fixture) locked(fn func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	fn()
-}
-
-// Write receives the output of the logger.
-func (f *fixture) Write(p []byte) (int, error) {
-	f.locked(func() { f.output.Write(p) })
-	return len(p), nil
 }
 
 func (f *fixture) handle(_ protocol.Header, req kmsg.Request) kmsg.Response {
@@ -414,16 +409,6 @@ func (f *fixture) wantTier(want string) {
 func (f *fixture) wantLog(want ...kafka.Offset) {
 	f.t.Helper()
 	f.want("the log", []kafka.Offset{f.log.LogStartOffset(), f.log.LocalLogStartOffset(), f.log.LogEndOffset()}, want)
-}
-
-// wantLogged checks how often a text has been logged.
-func (f *fixture) wantLogged(text string, want int) {
-	f.t.Helper()
-	f.locked(func() {
-		if got := strings.Count(f.output.String(), text); got != want {
-			f.t.Errorf("%q was logged %d times, want %d:\n%s", text, got, want, &f.output)
-		}
-	})
 }
 
 // want compares two values by their default format.

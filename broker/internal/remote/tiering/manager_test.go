@@ -32,8 +32,8 @@ func TestRunMovesRecordsToTheStoreAndDeletesThemWithTheTopic(t *testing.T) {
 		stop()
 		f.want("objects", f.store.Keys(), []string{ownerKey(1)})
 		f.want("a task starts after the end", f.m.spawn(func() {}), false)
-		f.wantLogged("Cannot delete the remote segments of a deleted topic", 1)
-		f.wantLogged("level=WARN", 1)
+		f.logged.Want(f.t, "Cannot delete the remote segments of a deleted topic", 1)
+		f.logged.Want(f.t, "level=WARN", 1)
 	})
 }
 

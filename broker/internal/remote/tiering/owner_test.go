@@ -171,19 +171,19 @@ func TestHeartbeatRevealsFailuresAndTwins(t *testing.T) {
 		f.ok(f.m.Health())
 		f.ok(afterHeartbeat("time\nnode 2 process other\n"))
 		sleep(heartbeatInterval)
-		f.wantLogged("level=", 0)
+		f.logged.Want(f.t, "level=", 0)
 		f.failStore(memstore.Replace, heartbeatKey)
 		for range 2 {
 			f.wantIs(afterHeartbeat(""), memstore.ErrInjected)
 		}
-		f.wantLogged("Cannot write to the object store", 1)
+		f.logged.Want(f.t, "Cannot write to the object store", 1)
 		f.repairStore()
 		for range 2 {
 			f.wantIs(afterHeartbeat("time\nnode 1 process twin\n"), errTwin)
 		}
-		f.wantLogged("Two clusters write", 1)
+		f.logged.Want(f.t, "Two clusters write", 1)
 		f.ok(afterHeartbeat(""))
-		f.wantLogged("works again", 1)
+		f.logged.Want(f.t, "works again", 1)
 
 		f.Apply(&metadata.RegisterBrokerRecord{BrokerID: 0, BrokerEpoch: 2})
 		f.ok(afterHeartbeat("of broker 0"))

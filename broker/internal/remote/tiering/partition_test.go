@@ -102,7 +102,7 @@ func TestRetentionRespectsTheHoldOfABackup(t *testing.T) {
 		f.wantLog(1, 1, 3)
 		f.wantTier("1-2")
 		f.maintain()
-		f.wantLogged("Advanced the log start offset", 1)
+		f.logged.Want(f.t, "Advanced the log start offset", 1)
 		f.r.Hold(storage.Backup, storage.NoLimit)
 		f.maintain()
 		f.wantTier("")
@@ -110,7 +110,7 @@ func TestRetentionRespectsTheHoldOfABackup(t *testing.T) {
 		f.ok(f.log.IncrementLogStartOffset(3))
 		f.maintain()
 		f.want("the active segment without records", f.log.ActiveBaseOffset(), 3)
-		f.wantLogged("starts later", 0)
+		f.logged.Want(f.t, "starts later", 0)
 	})
 }
 
@@ -158,7 +158,7 @@ func TestLogStartSkipsRecordsThatNoSegmentHas(t *testing.T) {
 		f.r.Hold(storage.Backup, storage.NoLimit)
 		f.maintain()
 		f.wantLog(1, 2, 2)
-		f.wantLogged("starts later", 1)
+		f.logged.Want(f.t, "starts later", 1)
 	})
 }
 
@@ -172,7 +172,7 @@ func TestDisabledTierIsDeleted(t *testing.T) {
 			f.maintain()
 			f.wantLog(1, 1, 2)
 			f.wantTier(map[kafka.NodeID]string{kafka.NoNode: "0-1 1-2"}[leader])
-			f.wantLogged("starts later", 0)
+			f.logged.Want(f.t, "starts later", 0)
 		})
 	}
 }
@@ -217,14 +217,14 @@ func TestFailedTaskIsLoggedOnceAndRetriedAfterADelay(t *testing.T) {
 			f.want("started", start(result), true)
 			f.ok(term.uploads.err)
 		}
-		f.wantLogged("will be retried", 0)
+		f.logged.Want(f.t, "will be retried", 0)
 		for range 3 {
 			f.want("started", start(errInjected), true)
 			f.want("status", term.status().Error, errInjected)
 			f.want("started during the delay", start(nil), false)
 			sleep(time.Until(term.uploads.retryAt))
 		}
-		f.wantLogged("will be retried", 1)
+		f.logged.Want(f.t, "will be retried", 1)
 		term.cancel()
 		start(errInjected)
 		f.ok(term.uploads.err)

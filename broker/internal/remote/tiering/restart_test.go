@@ -170,7 +170,7 @@ func TestLeaderWithoutRecordsContinuesAfterTheTier(t *testing.T) {
 		f.want("awaits recovery", f.r.AwaitsRecovery(), false)
 		f.wantLog(1, 3, 3)
 		f.want("transactions of running producers", len(f.log.OpenTransactions()), 1)
-		f.wantLogged("no replica with references", 0)
+		f.logged.Want(f.t, "no replica with references", 0)
 
 		f.loseLog()
 		f.m.opts.Journal = fakeJournal{}
@@ -179,7 +179,7 @@ func TestLeaderWithoutRecordsContinuesAfterTheTier(t *testing.T) {
 		f.wantLog(1, 3, 4)
 		f.want("recovery point", f.log.RecoveryPoint(), 4)
 		f.want("transactions of other producers", len(f.log.OpenTransactions()), 0)
-		f.wantLogged("any records from this offset on are lost", 1)
+		f.logged.Want(f.t, "any records from this offset on are lost", 1)
 	})
 }
 
@@ -189,14 +189,14 @@ func TestLeaderWithoutRecordsOrATierStartsAtTheRestoredOffset(t *testing.T) {
 		f.loseLog()
 		f.maintain()
 		f.wantLog(0, 0, 0)
-		f.wantLogged("if it had records, they are lost", 1)
+		f.logged.Want(f.t, "if it had records, they are lost", 1)
 		f.Apply(metadata.Restore{Stage: metadata.RestoreHasTopics}.Record())
 		expired := []*remotemeta.Segment{remote(0, 5, 0, 0)}
 		f.ok(f.m.Import(f.t.Context(), []CutPartition{{Partition: idOf(f.r), LogStart: 5, Segments: expired}}))
 		f.loseLog()
 		f.maintain()
 		f.wantLog(5, 5, 5)
-		f.wantLogged("no replica with references", 1)
+		f.logged.Want(f.t, "no replica with references", 1)
 	})
 }
 

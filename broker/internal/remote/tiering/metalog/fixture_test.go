@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -17,6 +16,7 @@ import (
 	"moldau.dev/moldau/broker/internal/network/peer/peertest"
 	"moldau.dev/moldau/broker/internal/remote/tiering/remotemeta"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/capture"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/base/simnet"
 	"moldau.dev/moldau/internal/base/vfs"
@@ -38,6 +38,7 @@ const (
 // cluster is the leader of the metadata topic, together with the Logs that follow it.
 type cluster struct {
 	t       *testing.T
+	logged  capture.Buffer
 	network *simnet.Network
 	running []*Log
 
@@ -46,7 +47,6 @@ type cluster struct {
 	batches [partitions][]record.Batch
 	// errors holds the error code for each kind of request.
 	errors map[kmsg.Key]int16
-	output strings.Builder
 }
 
 // withCluster runs a test in virtual time. The metadata topic does not exist yet.
@@ -63,22 +63,6 @@ func (c *cluster) locked(fn func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	fn()
-}
-
-// Write receives the output of the loggers.
-func (c *cluster) Write(p []byte) (int, error) {
-	c.locked(func() { c.output.Write(p) })
-	return len(p), nil
-}
-
-// wantLogged checks how often a text has been logged.
-func (c *cluster) wantLogged(text string, want int) {
-	c.t.Helper()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if got := strings.Count(c.output.String(), text); got != want {
-		c.t.Fatalf("%q was logged %d times, want %d:\n%s", text, got, want, &c.output)
-	}
 }
 
 // fail sets the error code for a kind of request. 0 means success.
@@ -186,7 +170,7 @@ func (c *cluster) open(fsys vfs.FS) *Log {
 			Dial:    c.network.Host("broker").DialContext,
 		},
 		FS: fsys, SnapshotPath: "/snapshot", OnChange: func(remotemeta.Partition) {},
-		Logger: slog.New(slog.NewTextHandler(c, nil)),
+		Logger: slog.New(slog.NewTextHandler(&c.logged, nil)),
 	})
 	c.t.Cleanup(l.requests.Close)
 	return l

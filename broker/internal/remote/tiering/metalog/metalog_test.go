@@ -95,7 +95,7 @@ func TestAppendAndSyncReturnWhenTheIndexHasTheRecords(t *testing.T) {
 		synctest.Wait()
 		must.OK(t, writer.Append(c.briefly(), added(first, 3, 0)))
 		wantSegments(t, writer, first, "[3]")
-		c.wantLogged("level=WARN", 0)
+		c.logged.Want(c.t, "level=WARN", 0)
 	})
 }
 
@@ -167,7 +167,7 @@ func TestReplaySkipsOldUnknownAndInvalidRecords(t *testing.T) {
 		}
 		must.OK(t, l.replay(0, batchOf(1, value(1), value(2), invalid, unknown, invalid, value(6))))
 		wantSegments(t, l, events, "[2 6]")
-		c.wantLogged("Skipping an invalid record", 2)
+		c.logged.Want(c.t, "Skipping an invalid record", 2)
 		if l.next[0].offset != 7 || l.unsaved != 5 {
 			t.Errorf("the position is %v, with %d unsaved records", l.next[0], l.unsaved)
 		}

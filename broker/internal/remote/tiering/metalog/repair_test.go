@@ -27,12 +27,12 @@ func TestFinishedSegmentsAreWrittenAgainAfterTheirLoss(t *testing.T) {
 		c.fail(kmsg.ListOffsets, kerr.NotLeaderForPartition.Code)
 		lose()
 		time.Sleep(time.Second)
-		c.wantLogged("has lost records", 0)
+		c.logged.Want(c.t, "has lost records", 0)
 
 		c.fail(kmsg.Produce, kerr.NotEnoughReplicas.Code)
 		c.fail(kmsg.ListOffsets, 0)
 		time.Sleep(requestTimeout * 5 / 2)
-		c.wantLogged(warning, 1)
+		c.logged.Want(c.t, warning, 1)
 		c.fail(kmsg.Produce, 0)
 		time.Sleep(3 * retries.Max)
 		other, stopOther := c.run(memfs.New())
@@ -49,12 +49,12 @@ func TestFinishedSegmentsAreWrittenAgainAfterTheirLoss(t *testing.T) {
 		// A repair that succeeds at once, or that a shutdown ends, is no reason for a warning.
 		lose()
 		time.Sleep(3 * retries.Max)
-		c.wantLogged("Wrote the known remote segments again", 2)
+		c.logged.Want(c.t, "Wrote the known remote segments again", 2)
 		c.fail(kmsg.Produce, kerr.NotEnoughReplicas.Code)
 		lose()
 		time.Sleep(retries.Max)
 		stop()
-		c.wantLogged(warning, 1)
+		c.logged.Want(c.t, warning, 1)
 	})
 }
 

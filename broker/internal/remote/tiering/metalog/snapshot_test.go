@@ -99,12 +99,12 @@ func TestRestartContinuesFromAnIntactSnapshot(t *testing.T) {
 		must.OK(t, l.SyncAll(c.briefly()))
 		wantSegments(t, l, p, "[0]")
 		stop()
-		c.wantLogged("level=WARN", 0)
+		c.logged.Want(c.t, "level=WARN", 0)
 
 		file := must.Get(disk.OpenFile("/snapshot", os.O_WRONLY, 0))(t)
 		must.OK(t, file.Truncate(must.Get(file.Size())(t)-1))
 		wantSegments(t, c.open(disk), p, "[]")
-		c.wantLogged("Ignoring the snapshot", 1)
+		c.logged.Want(c.t, "Ignoring the snapshot", 1)
 	})
 }
 
