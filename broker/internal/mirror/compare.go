@@ -41,7 +41,11 @@ type probe struct {
 	common kafka.Offset
 	// content is the result of comparing the batches before common.
 	content content
-	aborted []mirrortag.Transaction
+	// lastWrittenMs is the timestamp of the local batch before common, or 0 if the log no longer has that batch.
+	lastWrittenMs int64
+	// missesDeletes is true if the mirror would halt with MissedDeletes as soon as it continued at common.
+	missesDeletes bool
+	aborted       []mirrortag.Transaction
 	// maySpan is true unless it is proven that no locally committed transaction spans common.
 	maySpan bool
 	// undecided, revived and lacksStart are as in mirrortag.PartitionDifference.
@@ -293,6 +297,9 @@ func (l leader) compareBatches(ctx context.Context, probes []*probe) {
 		func(p *probe) (kafka.Offset, int) { return p.common - 1, headers[p].ResolvedSize() },
 		func(p *probe, got *kmsg.FetchResponseTopicPartition) {
 			p.content = compareHeaders(headers[p], got.RecordBatches, p.common-1)
+			if headers[p].BaseOffset() < p.common {
+				p.lastWrittenMs = headers[p].MaxTimestamp()
+			}
 		})
 }
 

@@ -215,6 +215,11 @@ func (s *Service) LocalCompare(ctx context.Context, args CompareArgs) (all []Com
 		l.findAborted(ctx, probes)
 	})
 	src.compareStarts(ctx, probes)
+	if !args.Spec.AllowMissedDeletes {
+		src.askLeaders(selectProbes(probes, func(p *probe) bool {
+			return image.MirroredTopic(p.tp.Topic).State != mirrortag.Mirroring || halts[p] != ""
+		}), func(l leader, probes []*probe) { l.findMissedDeletes(ctx, probes) })
+	}
 	for _, p := range selectProbes(probes, (*probe).isCut) {
 		p.err = p.checkLocalTransactions(ctx)
 	}
@@ -292,6 +297,7 @@ func (s *source) findSharedRecords(ctx context.Context, probes []*probe) {
 
 // comparison decides what a partition must discard to follow the source.
 func (p *probe) comparison(topic metadata.MirroredTopic, halt mirrortag.Halt) (Comparison, error) {
+	const missedDeletes = "the mirror may have missed tombstones or transaction markers"
 	c := Comparison{Topic: p.tp.Topic, IsConfirmed: p.content == contentSame, IsRefuted: p.content == contentDiffers}
 	common, resumeAt, unverifiedEnd := max(p.common, p.start), p.common, p.sourceStart
 	switch halted, _ := errors.AsType[*haltError](p.err); {
@@ -306,7 +312,7 @@ func (p *probe) comparison(topic metadata.MirroredTopic, halt mirrortag.Halt) (C
 		c.Recopy = "the source has other records at the same offsets"
 		unverifiedEnd = p.common // The leader epochs do not show where the logs have diverged.
 	case halt == mirrortag.MissedDeletes:
-		c.Recopy = "the mirror may have missed tombstones or transaction markers"
+		c.Recopy = missedDeletes
 	case !p.overlaps() && (topic.State != mirrortag.Mirroring || halt != ""):
 		// The source has deleted the records that could show where the logs have diverged.
 		common = p.start
@@ -315,6 +321,8 @@ func (p *probe) comparison(topic metadata.MirroredTopic, halt mirrortag.Halt) (C
 		resumeAt = p.sourceStart
 	case topic.State != mirrortag.Mirroring && !p.retention.compacts && p.log.MayBeCompactedFrom(p.sourceStart):
 		resumeAt = p.sourceStart // The source keeps records that local compaction may have removed.
+	case p.missesDeletes && !p.log.MayBeCompactedFrom(resumeAt): // Otherwise the truncation empties the log.
+		c.Recopy = missedDeletes
 	}
 	// The tier tells discarded records from new ones by their epochs, so the source must be past these epochs.
 	isFixed := p.log.Config().Cleanup.Compact || resumeAt < p.log.LocalLogStartOffset() ||

@@ -262,6 +262,45 @@ func TestComparisonFindsTheCommonRecordsAndTheTransactionsThatSpanTheirEnd(t *te
 	})
 }
 
+func TestFailbackCopiesATopicAgainIfItsNextRecordsWouldHaltTheMirror(t *testing.T) {
+	const holeAtOnce = "a b @failover _ c"
+	withCluster(t, func(t *testing.T, c *cluster) {
+		age := time.Now().UnixMilli() - msPerOffset // This is the age of the last common record.
+		tests := map[string]struct {
+			state           mirrortag.State
+			local, source   string
+			policy          string
+			deleteRetention int64
+			isRecopied      bool
+		}{
+			"hole":           {mirrortag.Frozen, "a b x", holeAtOnce, "compact", age - 1000, true},
+			"later-hole":     {mirrortag.Frozen, "a b x", "a b @failover c _ d", "compact", 0, true},
+			"local-hole":     {mirrortag.Frozen, "a _ @4 x", holeAtOnce, "compact", age + 1000, true},
+			"no-hole":        {mirrortag.Frozen, "a b x", "a b @failover c d", "compact", 0, false},
+			"no-next-record": {mirrortag.Frozen, "a b x", "a b", "compact", 0, false},
+			"recent":         {mirrortag.Frozen, "a b x", holeAtOnce, "compact", age + 1000, false},
+			"not-compacted":  {mirrortag.Frozen, "a b x", holeAtOnce, "delete", 0, false},
+			"being-copied":   {mirrortag.Mirroring, "a b", holeAtOnce, "compact", 0, false},
+		}
+		for name, test := range tests {
+			c.addTopic(name, test.state, test.local)
+			configs := c.source.put(name, test.source).configs
+			configs["cleanup.policy"] = test.policy
+			configs["delete.retention.ms"] = fmt.Sprint(test.deleteRetention)
+		}
+		all := must.Get(c.compare())(t)
+		expect(t, "topics", len(all), len(tests))
+		for _, d := range all {
+			expect(t, d.Topic+" "+d.Recopy, d.Recopy != "", tests[d.Topic].isRecopied)
+		}
+		spec := c.east.definition.Spec
+		spec.AllowMissedDeletes = true
+		selection := mirrortag.Selection{Mirror: "east", Topics: []string{"hole"}}
+		args := mirrortag.CompareArgs{Selection: selection, Spec: &spec}
+		expect(t, "with missed deletes allowed", must.Get(c.Compare(t.Context(), args))(t)[0].Recopy, "")
+	})
+}
+
 func TestMissingStartIsALossOnlyIfTheSourceStillKeepsIt(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		const log = "a b | c"

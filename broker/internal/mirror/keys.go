@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/internal/base/sorts"
@@ -124,6 +125,31 @@ func (p *partition) checkHole(offset kafka.Offset, b record.Batch) error {
 	w.check = keysWanted
 	return w.pendingError()
 }
+
+// findMissedDeletes sets missesDeletes for logs that are not being copied. It needs the results of compare and
+// compareStarts. It reads only the source's next batches, so a later hole can still halt the mirror.
+func (l leader) findMissedDeletes(ctx context.Context, probes []*probe) {
+	probes = selectProbes(probes, func(p *probe) bool {
+		return p.overlaps() && p.common < p.sourceEnd && p.lastWrittenMs < p.retention.deletesExpiredBeforeMs
+	})
+	for chunk := range slices.Chunk(probes, maxProbeBytes/minFetchBytes) {
+		l.read(ctx, chunk, replica.ReadUncommitted,
+			func(p *probe) (kafka.Offset, int) { return p.common, minFetchBytes },
+			func(p *probe, got *kmsg.FetchResponseTopicPartition) {
+				next := p.common
+				for b, err := range record.Batches(got.RecordBatches) {
+					if err != nil {
+						break
+					}
+					p.missesDeletes = p.missesDeletes || followsHole(next, b)
+					next = b.NextOffset()
+				}
+			})
+	}
+}
+
+// followsHole reports whether compaction has removed an offset from next up to the end of a batch.
+func followsHole(next kafka.Offset, b record.Batch) bool { return b.BaseOffset() > next || hasHoles(b) }
 
 // pendingError explains why the partition waits for a comparison of its keys.
 func (w *deleteWatch) pendingError() error {

@@ -286,7 +286,7 @@ func (t *task) checkBatches(batches []byte, acceptsHoles bool) (size int, _ erro
 		if size > 0 && hidesFailover(next, epoch, b) {
 			return size, nil // The batch may need placeholders, so it begins the next append.
 		}
-		if !acceptsHoles && (b.BaseOffset() > next || hasHoles(b)) {
+		if !acceptsHoles && followsHole(next, b) {
 			if err := t.checkHole(next, b); err != nil {
 				return size, err
 			}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -25,6 +26,8 @@ type retention struct {
 	maxBytes    int64
 	hasMaxBytes bool
 	compacts    bool
+	// deletesExpiredBeforeMs is the time before which compaction may have removed tombstones and markers, or 0.
+	deletesExpiredBeforeMs int64
 }
 
 func parseRetention(configs []kmsg.DescribeConfigsResponseResourceConfig, now time.Time) (r retention) {
@@ -38,6 +41,9 @@ func parseRetention(configs []kmsg.DescribeConfigsResponseResourceConfig, now ti
 	r.compacts = strings.Contains(values["cleanup.policy"], "compact")
 	if ms >= 0 {
 		r.expiredBeforeMs = max(now.UnixMilli()-ms, 0)
+	}
+	if ms, err := strconv.ParseInt(values["delete.retention.ms"], 10, 64); err == nil && r.compacts {
+		r.deletesExpiredBeforeMs = max(now.UnixMilli()-ms, 0)
 	}
 	return r
 }
