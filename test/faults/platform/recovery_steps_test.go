@@ -56,22 +56,32 @@ func (r *recovery) switchOver(records snapshot) {
 	r.applications = r.startApplications(r.active)
 }
 
-// failBack makes the old source follow the active cluster.
-func (r *recovery) failBack(old *applications) {
+// failBack makes the old source follow the active cluster. The disaster has begun at the given time.
+func (r *recovery) failBack(old *applications, began time.Time) {
 	if r.random.IntN(3) == 0 {
 		old.stopProducers()
-		r.expireInOldSource()
+		r.expireInOldSource(began)
 	}
 	r.follow("failback "+r.active.name+" "+r.active.asSource, old)
 	old.stop()
 }
 
-// expireInOldSource lets the old source delete records that the active cluster keeps.
-func (r *recovery) expireInOldSource() {
+// expireInOldSource lets the old source delete records that the active cluster keeps. In some runs, the retention stays
+// short, and usually deletes all common records. In the others, it deletes only records from well before the disaster,
+// so that the logs still overlap and only their starts show the loss.
+func (r *recovery) expireInOldSource(disaster time.Time) {
+	const alter = "topics alter %s -c retention.ms=%d -y"
 	topic := pick(r.platform, consumedTopics...)
-	r.logf("%s has a short retention in %s", topic, r.standby.name)
-	r.standby.command("topics alter %s -c retention.ms=10000 -y", topic)
+	retention, keepsOverlap := 10*time.Second, r.random.IntN(3) > 0
+	if keepsOverlap {
+		retention = time.Since(disaster) + 5*time.Second
+	}
+	r.logf("%s has a retention of %.0f s in %s", topic, retention.Seconds(), r.standby.name)
+	r.standby.command(alter, topic, retention.Milliseconds())
 	r.hold(2*time.Second, 3*time.Second)
+	if keepsOverlap {
+		r.standby.command(alter, topic, time.Hour.Milliseconds())
+	}
 	r.ledger.locked(func() {
 		for _, e := range r.ledger.entries {
 			e.hasExpired = e.hasExpired || e.topic == topic && e.term < r.ledger.term

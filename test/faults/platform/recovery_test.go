@@ -9,6 +9,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/test/harness/dataserver"
@@ -154,7 +155,8 @@ func (r *recovery) runCycle(cycle int) {
 	for range pick(r.platform, 1, 1, 1, 2) {
 		r.logf("cycle %d: %s is active", cycle, r.active.name)
 		r.disturb()
-		r.failBack(r.failOver())
+		began := time.Now()
+		r.failBack(r.failOver(), began)
 		r.awaitProtection()
 		r.checkLedger()
 	}
