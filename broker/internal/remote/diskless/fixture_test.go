@@ -80,7 +80,8 @@ func newFixture(t *testing.T, bucket *memstore.Store, net *simnet.Network) *fixt
 	}}}
 	replicas := replicatest.Start(t).Replicas
 	o := Options{
-		NodeID: self, Replicas: replicas, FS: memfs.New(), Dir: "/", Logger: slog.New(slog.NewTextHandler(&f.logged, nil)),
+		NodeID: self, Replicas: replicas, FS: memfs.New(), Dir: "/",
+		Logger: slog.New(slog.NewTextHandler(&f.logged, nil)),
 		Brokers: peer.Options{
 			Dial:    net.Host("self").DialContext,
 			Address: func(id kafka.NodeID) (string, bool) { return "other:9092", id == other },
