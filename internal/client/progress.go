@@ -24,6 +24,8 @@ type Progress struct {
 	// Err is the error that prevented fetching the group's offsets. A group that does not exist has no offsets and no
 	// error.
 	Err error
+	// Coordinator is the ID of the broker that has reported the offsets. It is valid if Err is nil.
+	Coordinator int32
 
 	// Copies holds the partitions whose offsets a mirror has copied from another cluster. Only Moldau reports them.
 	Copies kadm.TopicsSet
@@ -68,16 +70,16 @@ func fetchShareOffsets(ctx context.Context, cl *kgo.Client, groups []string) map
 			continue
 		}
 		for _, g := range shard.Resp.(*kmsg.DescribeShareGroupOffsetsResponse).Groups {
-			all[g.GroupID] = shareProgressOf(&g)
+			all[g.GroupID] = shareProgressOf(&g, shard.Meta.NodeID)
 		}
 	}
 	return all
 }
 
-func shareProgressOf(g *kmsg.DescribeShareGroupOffsetsResponseGroup) Progress {
+func shareProgressOf(g *kmsg.DescribeShareGroupOffsetsResponseGroup, coordinator int32) Progress {
 	progress := Progress{
 		Offsets: kadm.OffsetResponses{}, Err: ignoreGroupNotFound(kerr.ErrorForCode(g.ErrorCode)),
-		shareLags: map[string]map[int32]int64{},
+		Coordinator: coordinator, shareLags: map[string]map[int32]int64{},
 	}
 	progress.Scope, _ = observed.Get[observed.Scope](&g.UnknownTags)
 	for _, t := range g.Topics {
@@ -120,14 +122,17 @@ func fetchCommits(ctx context.Context, cl *kgo.Client, groups []string) map[stri
 			continue
 		}
 		for _, g := range shard.Resp.(*kmsg.OffsetFetchResponse).Groups {
-			all[g.Group] = progressOf(&g)
+			all[g.Group] = progressOf(&g, shard.Meta.NodeID)
 		}
 	}
 	return all
 }
 
-func progressOf(g *kmsg.OffsetFetchResponseGroup) Progress {
-	progress := Progress{Offsets: kadm.OffsetResponses{}, Err: ignoreGroupNotFound(kerr.ErrorForCode(g.ErrorCode))}
+func progressOf(g *kmsg.OffsetFetchResponseGroup, coordinator int32) Progress {
+	progress := Progress{
+		Offsets: kadm.OffsetResponses{}, Err: ignoreGroupNotFound(kerr.ErrorForCode(g.ErrorCode)),
+		Coordinator: coordinator,
+	}
 	progress.Scope, _ = observed.Get[observed.Scope](&g.UnknownTags)
 	for _, t := range g.Topics {
 		for _, p := range t.Partitions {

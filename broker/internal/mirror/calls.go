@@ -241,7 +241,11 @@ func (s *Service) Describe(
 		if m.IsStopped && !hasWork(image, name) {
 			m.Sync.Error = ""
 		}
-		m.Sync.Problems = append(pendingRecopies(image, name), m.Sync.Problems...)
+		pending := pendingRecopies(image, name)
+		if slices.ContainsFunc(pending, func(p mirrortag.Problem) bool { return selects(p.Topic) }) {
+			m.Lag = mirrortag.UnknownLag
+		}
+		m.Sync.Problems = append(pending, m.Sync.Problems...)
 		hasTopics := false
 		for topic, state := range image.TopicsOfMirror(name) {
 			hasTopics = true

@@ -4,9 +4,12 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker/internal/kraft/controller"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/must"
 	"moldau.dev/moldau/internal/kafka"
@@ -16,6 +19,33 @@ import (
 
 func (c *cluster) describe() mirrortag.Mirror {
 	return must.Get(c.Describe(c.t.Context(), mirrortag.DescribeArgs{}, func(string) bool { return true }))(c.t)[0]
+}
+
+func TestTopicThatWaitsForItsNewCopyHasNoLagAndCannotBeCreated(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		create := func(name string) error {
+			core := controller.New(controller.Options{Config: c.opts.Config})
+			core.Load(c.image())
+			req := &kmsg.CreateTopicsRequest{
+				ValidateOnly: true,
+				Topics:       []kmsg.CreateTopicsRequestTopic{{Topic: name, NumPartitions: -2, ReplicationFactor: 1}},
+			}
+			resp := core.CreateTopics(time.Now(), req).Response.(*kmsg.CreateTopicsResponse)
+			return kerr.ErrorForCode(resp.Topics[0].ErrorCode)
+		}
+		c.addPair("a", "", "")
+		c.copyFor(1)
+		for name, state := range map[string]mirrortag.State{"frozen": mirrortag.Frozen, "stopped": mirrortag.Stopped} {
+			c.addTopic(name, state, "")
+			c.apply(&metadata.RemoveTopicRecord{TopicID: c.image().Topic(name).ID})
+		}
+		expect(t, "lag", c.describe().Lag, mirrortag.UnknownLag)
+		expectError(t, "frozen", create("frozen"), kerr.PolicyViolation)
+		// The error InvalidPartitions shows that the controller has accepted the name.
+		expectError(t, "stopped", create("stopped"), kerr.InvalidPartitions)
+		c.apply(c.image().MirrorRecords("east", nil)...)
+		expectError(t, "without the mirror", create("frozen"), kerr.InvalidPartitions)
+	})
 }
 
 func TestSecretsAreHiddenAndReturnOnlyForTheSameSource(t *testing.T) {

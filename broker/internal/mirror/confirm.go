@@ -3,13 +3,17 @@ package mirror
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/replica"
 	"moldau.dev/moldau/internal/base/verdict"
+	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka"
 )
 
@@ -89,6 +93,49 @@ func (s *source) requireLeaders(ctx context.Context, probes []*probe) {
 	for _, p := range selectProbes(probes, nil) {
 		if !p.isLeader.IsProven() {
 			p.err = errors.New(p.isLeader.Reason)
+		}
+	}
+}
+
+// errUnconfirmedCoordinator is retriable, so it delays a promotion.
+var errUnconfirmedCoordinator = fmt.Errorf("the source's other brokers have not confirmed the group's coordinator: %w",
+	kerr.NotCoordinator)
+
+// requireCoordinators sets the error of the groups whose offsets may come from a former coordinator. A broker that has
+// lost its controller goes on reporting the offsets that it had. The controller has fenced it by the time that its
+// groups move, so the other brokers no longer list it. A coordinator is confirmed if a majority of the witnesses list
+// it, and none omits it.
+func (s *source) requireCoordinators(ctx context.Context, groups map[string]client.Progress) {
+	if len(groups) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
+	defer cancel()
+	witnesses := s.client.DiscoveredBrokers()
+	witnesses = witnesses[:min(len(witnesses), maxWitnesses)]
+	responses := make([]*kmsg.MetadataResponse, len(witnesses))
+	var all sync.WaitGroup
+	for i, witness := range witnesses {
+		all.Go(func() {
+			req := kmsg.NewPtrMetadataRequest()
+			req.Topics = []kmsg.MetadataRequestTopic{} // nil would ask for all topics.
+			if resp, err := req.RequestWith(ctx, witness); err == nil {
+				responses[i] = resp
+			}
+		})
+	}
+	all.Wait()
+	responses = slices.DeleteFunc(responses, func(resp *kmsg.MetadataResponse) bool { return resp == nil })
+	votes := map[int32]int{}
+	for _, resp := range responses {
+		for _, b := range resp.Brokers {
+			votes[b.NodeID]++
+		}
+	}
+	for name, g := range groups {
+		isConfirmed := votes[g.Coordinator] >= len(responses) && 2*len(responses) > len(witnesses)
+		if g.Err == nil && !isConfirmed {
+			groups[name] = client.Progress{Err: errUnconfirmedCoordinator}
 		}
 	}
 }

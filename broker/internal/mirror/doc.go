@@ -14,6 +14,7 @@
 //
 //   - A batch is appended only to a log whose end was found in the source's log, in the source's current leader epoch.
 //   - A response of the source's leader proves nothing until its in-sync replicas have confirmed it (confirm.go).
+//     Likewise, the other brokers must confirm a group coordinator.
 //   - The log passes a hole in the source's log only if the hole has held no tombstone that it needs (keys.go).
 //   - The local leader epoch is above the epochs of all mirrored batches.
 //   - Records that the source is known to have lost are discarded only by the call Resume (durable.go).

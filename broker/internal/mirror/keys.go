@@ -126,8 +126,8 @@ func (p *partition) checkHole(offset kafka.Offset, b record.Batch) error {
 	return w.pendingError()
 }
 
-// findMissedDeletes sets missesDeletes for logs that are not being copied. It needs the results of compare and
-// compareStarts. It reads only the source's next batches, so a later hole can still halt the mirror.
+// findMissedDeletes sets missesDeletes, and needs the results of compare and compareStarts. It reads only the source's
+// next batches, so a later hole can still halt the mirror.
 func (l leader) findMissedDeletes(ctx context.Context, probes []*probe) {
 	probes = selectProbes(probes, func(p *probe) bool {
 		return p.overlaps() && p.common < p.sourceEnd && p.lastWrittenMs < p.retention.deletesExpiredBeforeMs

@@ -109,7 +109,7 @@ func (t *task) lookUpStart(
 	return previous, start, p.err
 }
 
-// newPlaceholder returns a placeholder for one offset. The source's own can cover more, but it does not tell how many.
+// newPlaceholder returns a placeholder for one offset, because a mirror cannot see where the source's placeholder ends.
 func newPlaceholder(offset kafka.Offset, epoch kafka.LeaderEpoch, timestampMs int64) []byte {
 	o := record.NewOptions(offset)
 	o.LeaderEpoch = epoch

@@ -66,6 +66,7 @@ func (s *syncer) readGroups(ctx context.Context) (groups []sourceGroup, unselect
 		}
 	}
 	progress := client.FetchProgress(ctx, s.source.client, slices.Collect(maps.Values(listed))...)
+	s.source.requireCoordinators(ctx, progress)
 	completed := s.source.advanceShareGroups(ctx, listed, progress)
 	for _, name := range sorts.SortedKeys(listed) {
 		p, ok := progress[name]

@@ -150,6 +150,46 @@ func TestRoundImportsTheChangedOffsetsOfTheSelectedGroups(t *testing.T) {
 	})
 }
 
+func TestOffsetsAreCopiedOnlyFromACoordinatorThatTheOtherBrokersList(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		c.source.edit(func() { c.source.brokers = []int32{1, 2, 3} })
+		c.addPair("a", "", "a b")
+		c.source.groups = map[string]*fakeGroup{"g": {offsets: at("a", 1)}, "q": {isShare: true, offsets: at("a", 2)}}
+		c.copyFor(0)
+		// Each case changes some of the responses that follow the first OffsetFetch and have no topics.
+		for _, test := range []struct {
+			name           string
+			omitting, mute int
+			isConfirmed    bool
+		}{
+			{name: "one broker omits the coordinator", omitting: 1},
+			{name: "two brokers are silent", mute: 2},
+			{name: "one broker is silent", mute: 1, isConfirmed: true},
+		} {
+			hasRead := false
+			c.source.edit(func() {
+				c.source.alter = func(resp kmsg.Response) kmsg.Response {
+					hasRead = hasRead || resp.Key() == kmsg.OffsetFetch.Int16()
+					switch m, ok := resp.(*kmsg.MetadataResponse); {
+					case !ok || !hasRead || len(m.Topics) > 0:
+					case test.omitting > 0:
+						test.omitting--
+						m.Brokers = m.Brokers[1:]
+					case test.mute > 0:
+						test.mute--
+						return nil
+					}
+					return resp
+				}
+			})
+			r := c.round(true)
+			expect(t, test.name+": problems", len(r.problems) == 0, test.isConfirmed)
+			expect(t, test.name+": imported", len(c.groups.imported) == 2, test.isConfirmed)
+			expect(t, test.name+": current", c.east.syncStatus.Load().SyncedAtMs != 0, test.isConfirmed)
+		}
+	})
+}
+
 func TestRoundIsCurrentUnlessAnImportFailsTemporarily(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		c.addPair("a", "", "a")

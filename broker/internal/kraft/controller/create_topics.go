@@ -39,7 +39,11 @@ func (c *Core) CreateTopics(_ time.Time, req *kmsg.CreateTopicsRequest) Result {
 		}
 		t := kmsg.NewCreateTopicsResponseTopic()
 		t.Topic = name
-		created, err := c.createTopic(&req.Topics[i], count[name] > 1, &t)
+		var created []metadata.Record
+		err := c.checkNoPendingRecopy(name)
+		if err == nil {
+			created, err = c.createTopic(&req.Topics[i], count[name] > 1, &t)
+		}
 		if err != nil {
 			t.ErrorCode = protocol.Code(err)
 			t.ErrorMessage = protocol.Message(err)

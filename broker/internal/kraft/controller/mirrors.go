@@ -327,6 +327,20 @@ func (c *Core) deleteForRecopy(
 	return append(records, &metadata.RemoveTopicRecord{TopicID: topic.ID})
 }
 
+// checkNoPendingRecopy returns POLICY_VIOLATION if a failback has deleted a topic, and its mirror has not yet created
+// the copy. A producer would otherwise create the topic automatically, and the kept offsets would be lost.
+func (c *Core) checkNoPendingRecopy(topic string) error {
+	mirror := c.image.LastMirroredTopic(topic).Mirror
+	if c.image.Topic(topic) != nil || c.image.StateAtDeletion(mirror, topic) != mirrortag.Frozen {
+		return nil
+	}
+	if !slices.Contains(c.image.MirrorNames(), mirror) {
+		return nil
+	}
+	return kafka.Errorf(kerr.PolicyViolation, "The mirror %s is about to copy the topic %s again. If its source is "+
+		"lost, run 'moldau mirrors failover %[1]s' and 'moldau mirrors delete %[1]s' first.", mirror, topic)
+}
+
 // firstOwnEpoch returns the leader epoch in which a mirrored topic becomes writable. The source may go on with the next
 // epochs. The random part separates this cluster from other mirrors and from restored copies of the same source.
 func (c *Core) firstOwnEpoch(topic *metadata.Topic) (epoch kafka.LeaderEpoch) {
