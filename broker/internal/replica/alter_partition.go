@@ -153,7 +153,7 @@ func (m *Manager) applyAlterResponse(changes map[*Replica]*partition.ISRChange, 
 		}
 	}
 	var wakeups fetchWakeups
-	defer wakeups.flush()
+	defer wakeups.flush(nil)
 	for r, change := range changes {
 		result := results[partitionKey{r.topicID, r.TopicPartition().Partition}]
 		if result == nil || result.ErrorCode != 0 {

@@ -56,7 +56,7 @@ func (a *Appends) Append(r *Replica, batch record.Batch, acks Acks, as producers
 }
 
 // Done wakes the Fetch requests that are waiting on the partitions to which records were appended.
-func (a *Appends) Done() { a.wakeups.flush() }
+func (a *Appends) Done() { a.wakeups.flush(nil) }
 
 // append implements Append for the given leader epoch, or for the current epoch if it is kafka.NoLeaderEpoch. It does
 // not hold r.mu while the log validates and writes the batch, so followers and other appends are not blocked. The log

@@ -259,7 +259,7 @@ func (m *Manager) runChanges(changes []func(), wakeups *fetchWakeups) {
 			isDone = true
 		case <-time.After(interval):
 		}
-		wakeups.take().flushWith(&m.creations)
+		wakeups.flush(&m.creations)
 	}
 }
 

@@ -257,7 +257,8 @@ func (r *Replica) wakeIfLogStartMoved() {
 type fetchWakeups struct {
 	mu       sync.Mutex // mu guards replicas.
 	replicas []*Replica
-	// sessions is a buffer that flush reuses.
+	// spare and sessions are buffers that flush reuses.
+	spare    []*Replica
 	sessions []*fetchsession.Session
 }
 
@@ -272,41 +273,31 @@ func (w *fetchWakeups) add(r *Replica) {
 	w.replicas = append(w.replicas, r)
 }
 
-// take removes and returns the wake-ups that have been added so far. It may be called concurrently with add.
-func (w *fetchWakeups) take() *fetchWakeups {
+// flush wakes the fetches that have been added so far, and the sessions in others, which may be nil. It may be called
+// concurrently with add, but not with itself.
+func (w *fetchWakeups) flush(others *fetchsession.Watchers) {
 	w.mu.Lock()
-	defer w.mu.Unlock()
-	taken := &fetchWakeups{replicas: w.replicas}
-	w.replicas = nil
-	return taken
-}
+	replicas := w.replicas
+	w.replicas = w.spare
+	w.mu.Unlock()
 
-// flush wakes the fetches. It must not be called concurrently with add.
-func (w *fetchWakeups) flush() {
-	if len(w.replicas) > 0 {
-		w.flushWith(nil)
-	}
-}
-
-// flushWith is like flush, but also wakes the sessions in others, which may be nil.
-func (w *fetchWakeups) flushWith(others *fetchsession.Watchers) {
 	collect := func(s *fetchsession.Session) { w.sessions = append(w.sessions, s) }
 	if others != nil {
 		others.Changed(collect)
 	}
-	for _, r := range w.replicas {
+	for _, r := range replicas {
 		r.sessions.Changed(collect)
 	}
 	slices.SortFunc(w.sessions, (*fetchsession.Session).Compare)
 	for _, s := range slices.Compact(w.sessions) {
 		s.Waiting.Check()
 	}
-	for _, r := range w.replicas {
+	for _, r := range replicas {
 		r.waiting.fetches.Check()
 	}
-	clear(w.replicas)
+	clear(replicas)
 	clear(w.sessions)
-	w.replicas = w.replicas[:0]
+	w.spare = replicas[:0]
 	w.sessions = w.sessions[:0]
 }
 
