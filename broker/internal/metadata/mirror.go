@@ -268,13 +268,17 @@ func (im *Image) LastMirroredTopic(name string) MirroredTopic {
 	return MirroredTopic{}
 }
 
-// StateAtDeletion returns the last state of a mirror's topic that has been deleted, or "". A topic that was deleted in
-// the state Frozen waits to be copied again.
+// StateAtDeletion returns the last state of a mirror's topic that has been deleted, or "".
 func (im *Image) StateAtDeletion(mirror, topic string) mirrortag.State {
 	if last := im.LastMirroredTopic(topic); last.Mirror == mirror && im.MirroredTopic(topic).State == "" {
 		return last.State
 	}
 	return ""
+}
+
+// AwaitsRecopy reports whether a failback has deleted a mirror's topic, and the mirror has not yet created it again.
+func (im *Image) AwaitsRecopy(mirror, topic string) bool {
+	return im.StateAtDeletion(mirror, topic) == mirrortag.Frozen
 }
 
 // MirroredTopicNames yields the names for which LastMirroredTopic is not zero, in order.

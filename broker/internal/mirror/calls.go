@@ -266,7 +266,7 @@ func (s *Service) Describe(
 // pendingRecopies returns a problem for each topic that a failback has deleted and that has not been created again.
 func pendingRecopies(image *metadata.Image, mirror string) (problems []mirrortag.Problem) {
 	for name := range image.MirroredTopicNames() {
-		if image.StateAtDeletion(mirror, name) == mirrortag.Frozen {
+		if image.AwaitsRecopy(mirror, name) {
 			problems = append(problems, mirrortag.Problem{
 				Topic: name, Message: "a failback has deleted the topic " + name + ", and its new copy has not begun",
 			})

@@ -217,7 +217,7 @@ func (s *Service) LocalCompare(ctx context.Context, args CompareArgs) (all []Com
 	src.compareStarts(ctx, probes)
 	if !args.Spec.AllowMissedDeletes {
 		src.askLeaders(selectProbes(probes, func(p *probe) bool {
-			return image.MirroredTopic(p.tp.Topic).State != mirrortag.Mirroring || halts[p] != ""
+			return !followsSource(image.MirroredTopic(p.tp.Topic), halts[p])
 		}), func(l leader, probes []*probe) { l.findMissedDeletes(ctx, probes) })
 	}
 	for _, p := range selectProbes(probes, (*probe).isCut) {
@@ -295,6 +295,11 @@ func (s *source) findSharedRecords(ctx context.Context, probes []*probe) {
 	}
 }
 
+// followsSource reports whether a partition is being mirrored, and has not halted.
+func followsSource(topic metadata.MirroredTopic, halt mirrortag.Halt) bool {
+	return topic.State == mirrortag.Mirroring && halt == ""
+}
+
 // comparison decides what a partition must discard to follow the source.
 func (p *probe) comparison(topic metadata.MirroredTopic, halt mirrortag.Halt) (Comparison, error) {
 	const missedDeletes = "the mirror may have missed tombstones or transaction markers"
@@ -313,7 +318,7 @@ func (p *probe) comparison(topic metadata.MirroredTopic, halt mirrortag.Halt) (C
 		unverifiedEnd = p.common // The leader epochs do not show where the logs have diverged.
 	case halt == mirrortag.MissedDeletes:
 		c.Recopy = missedDeletes
-	case !p.overlaps() && (topic.State != mirrortag.Mirroring || halt != ""):
+	case !p.overlaps() && !followsSource(topic, halt):
 		// The source has deleted the records that could show where the logs have diverged.
 		common = p.start
 		resumeAt = min(p.start, p.sourceStart)

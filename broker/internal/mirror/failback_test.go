@@ -555,6 +555,7 @@ func TestGroupsKeepTheirOffsetsInATopicThatIsCopiedAgain(t *testing.T) {
 		must.OK(t, c.resume(d))
 		expect(t, "deleted", c.image().Topic("a") == nil, true)
 		expect(t, "problems", pendingRecopies(c.image(), "east")[0].Topic, "a")
+		expect(t, "problems in the metrics", c.east.service.Stats()[0].Problems, 1)
 		expect(t, "needs rounds", c.east.needsSync(), true)
 		c.round(true)
 		expect(t, "new copy", []any{c.stateOf("a"), c.image().TopicConfig("a")["min.insync.replicas"]}, "[mirroring 1]")

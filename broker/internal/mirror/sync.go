@@ -82,7 +82,7 @@ func hasWork(image *metadata.Image, mirror string) bool {
 	for name := range image.MirroredTopicNames() {
 		t := image.MirroredTopic(name)
 		isCopying := t.Mirror == mirror && t.State == mirrortag.Mirroring
-		if isCopying || image.StateAtDeletion(mirror, name) == mirrortag.Frozen {
+		if isCopying || image.AwaitsRecopy(mirror, name) {
 			return true
 		}
 	}

@@ -169,12 +169,13 @@ func (r *round) classifyTopics(ctx context.Context, image *metadata.Image) (adde
 	var existing []string
 	for _, name := range sorts.SortedKeys(r.topology.topics) {
 		source, state := r.topology.topics[name], image.MirroredTopic(name)
-		isOwn, former := state.Mirror == r.name, image.StateAtDeletion(r.name, name)
+		isOwn := state.Mirror == r.name
+		wasDeletedAfterFailover := image.StateAtDeletion(r.name, name) == mirrortag.Stopped
+		isWanted := isOwn || image.AwaitsRecopy(r.name, name) || (!r.isStopped && r.selectsTopic(name))
 		switch {
 		case isOwn && (state.State != mirrortag.Mirroring || source.isRecreated(state.SourceID)):
 		case isOwn && r.definition.FollowsFormerSource(state):
-		case former == mirrortag.Stopped, // This cluster has taken the topic over, and has then deleted it.
-			!isOwn && former != mirrortag.Frozen && (r.isStopped || !r.selectsTopic(name)):
+		case wasDeletedAfterFailover, !isWanted:
 			if !r.service.belongsToOneCluster(name) {
 				r.unselected.Topics = append(r.unselected.Topics, name)
 			}

@@ -222,10 +222,10 @@ func (c *Core) changeMirroredTopic(
 		State: change.State, SinceMs: max(now.UnixMilli(), old.SinceMs+1, mirror.SourceChangedMs+1),
 		RewindsGroups: change.RewindsGroups || keepsRewinding,
 	}
+	isAdded := old.State == "" && next.State == mirrortag.Mirroring && !c.image.AwaitsRecopy(next.Mirror, name)
 	switch current := c.image.NewMirroredTopicChange(name, ""); {
 	case current.SeenID != change.SeenID || current.SeenSinceMs != change.SeenSinceMs,
-		old.State == "" && next.State == mirrortag.Mirroring && mirror.IsStopped &&
-			c.image.StateAtDeletion(next.Mirror, name) != mirrortag.Frozen:
+		isAdded && mirror.IsStopped:
 		return nil, kafka.Errorf(kerr.FencedLeaderEpoch, "The topic %s has changed in the meantime. Try again.", name)
 	case topic == nil && next.State == "":
 		return c.image.MirroredTopicRecords(name, nil, nil), nil
@@ -331,10 +331,8 @@ func (c *Core) deleteForRecopy(
 // the copy. A producer would otherwise create the topic automatically, and the kept offsets would be lost.
 func (c *Core) checkNoPendingRecopy(topic string) error {
 	mirror := c.image.LastMirroredTopic(topic).Mirror
-	if c.image.Topic(topic) != nil || c.image.StateAtDeletion(mirror, topic) != mirrortag.Frozen {
-		return nil
-	}
-	if !slices.Contains(c.image.MirrorNames(), mirror) {
+	if c.image.Topic(topic) != nil || !c.image.AwaitsRecopy(mirror, topic) ||
+		!slices.Contains(c.image.MirrorNames(), mirror) {
 		return nil
 	}
 	return kafka.Errorf(kerr.PolicyViolation, "The mirror %s is about to copy the topic %s again. If its source is "+
@@ -375,7 +373,7 @@ func (c *Core) createMirroredTopic(
 	state.TopicID = id.String()
 	state.EmptyAtMs = state.SinceMs
 	var details *metadata.MirrorDetails
-	if c.image.StateAtDeletion(state.Mirror, change.Name) == mirrortag.Frozen {
+	if c.image.AwaitsRecopy(state.Mirror, change.Name) {
 		state.RewindsGroups = last.RewindsGroups
 		details = &metadata.MirrorDetails{KeptOffsets: c.image.MirrorDetails(change.Name).KeptOffsets}
 	}
