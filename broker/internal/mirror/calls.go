@@ -269,6 +269,7 @@ func pendingRecopies(image *metadata.Image, mirror string) (problems []mirrortag
 		if image.AwaitsRecopy(mirror, name) {
 			problems = append(problems, mirrortag.Problem{
 				Topic: name, Message: "a failback has deleted the topic " + name + ", and its new copy has not begun",
+				Hint: "the mirror creates it as a read-only topic when the source describes it, even after a failover",
 			})
 		}
 	}

@@ -153,12 +153,12 @@ func TestDescriptionClaimsNoLagWithoutEvidence(t *testing.T) {
 			expect(t, name, []any{m.Lag, m.Sync.Error}, []any{lag, syncError})
 		}
 		check("before the first round", mirrortag.UnknownLag, "")
-		c.east.publish(mirrortag.SyncStatus{SyncedAtMs: 1}, nil)
+		c.east.publish(syncStatus{SyncStatus: mirrortag.SyncStatus{SyncedAtMs: 1}}, nil)
 		check("a source without topics", mirrortag.Lag{}, "")
-		c.east.publish(mirrortag.SyncStatus{SyncedAtMs: 1}, unavailable(errors.New("failure")))
+		c.east.publish(syncStatus{SyncStatus: mirrortag.SyncStatus{SyncedAtMs: 1}}, unavailable(errors.New("failure")))
 		check("after a failed round", mirrortag.UnknownLag, "failure")
 		c.define(func(m *metadata.Mirror) { m.IsStopped = true })
-		c.east.publish(mirrortag.SyncStatus{}, errors.New("failure"))
+		c.east.publish(syncStatus{}, errors.New("failure"))
 		check("a stopped mirror", mirrortag.Lag{}, "")
 		details := &metadata.MirrorDetails{
 			Skipped:    map[int32]metadata.Skipped{0: {Offsets: 4}},

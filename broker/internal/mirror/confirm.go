@@ -103,8 +103,8 @@ var errUnconfirmedCoordinator = fmt.Errorf("the source's other brokers have not 
 
 // requireCoordinators sets the error of the groups whose offsets may come from a former coordinator. A broker that has
 // lost its controller goes on reporting the offsets that it had. The controller has fenced it by the time that its
-// groups move, so the other brokers no longer list it. A coordinator is confirmed if a majority of the witnesses list
-// it, and none omits it.
+// groups move, so the other brokers no longer list it. The function asks up to maxWitnesses brokers. More than half of
+// them must respond, and each response must list the coordinator.
 func (s *source) requireCoordinators(ctx context.Context, groups map[string]client.Progress) {
 	if len(groups) == 0 {
 		return

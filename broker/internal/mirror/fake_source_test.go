@@ -114,6 +114,7 @@ type fakeTopic struct {
 	partitions int32
 	configs    map[string]string
 	errorCode  int16
+	isDenied   bool
 	isReadOnly bool
 }
 
@@ -215,7 +216,12 @@ func (s *fakeSource) describe(req *kmsg.MetadataRequest, resp *kmsg.MetadataResp
 		isRequested := slices.ContainsFunc(req.Topics, func(t kmsg.MetadataRequestTopic) bool {
 			return t.TopicID == topic.id || *cmp.Or(t.Topic, new("")) == name
 		})
-		if req.Topics != nil && !isRequested {
+		if !isRequested && (req.Topics != nil || topic.isDenied) {
+			continue
+		}
+		if topic.isDenied {
+			denied := kmsg.MetadataResponseTopic{Topic: &name, ErrorCode: kerr.TopicAuthorizationFailed.Code}
+			resp.Topics = append(resp.Topics, denied)
 			continue
 		}
 		t := kmsg.MetadataResponseTopic{Topic: &name, TopicID: topic.id, ErrorCode: topic.errorCode}

@@ -28,7 +28,6 @@ import (
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
-	"moldau.dev/moldau/internal/kafka/extension/mirrortag"
 	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/security/sasl"
 )
@@ -148,7 +147,7 @@ type mirror struct {
 	started time.Time
 	// partitions and syncStatus hold values that are never modified.
 	partitions     atomic.Pointer[partitions]
-	syncStatus     atomic.Pointer[mirrortag.SyncStatus]
+	syncStatus     atomic.Pointer[syncStatus]
 	link           atomic.Pointer[link] // It holds nil while the source's properties are unusable.
 	bytes, skipped atomic.Int64
 	// unfinished wakes runFinisher.
@@ -167,7 +166,7 @@ func (s *Service) newMirror(name string) *mirror {
 		unfinished: wakeup.NewSignal(), stop: func() {},
 	}
 	m.partitions.Store(&partitions{})
-	m.syncStatus.Store(&mirrortag.SyncStatus{})
+	m.syncStatus.Store(&syncStatus{})
 	return m
 }
 

@@ -74,7 +74,7 @@ func (s *Service) LocalStatus(ctx context.Context, args StatusArgs) (BrokerStatu
 func (s *Service) localStatus(image *metadata.Image, args StatusArgs) BrokerStatus {
 	status, known := BrokerStatus{Topics: map[string][]PartitionStatus{}}, partitions{}
 	if m := s.mirror(args.Mirror); m != nil {
-		status.Sync = *m.syncStatus.Load()
+		status.Sync = m.syncStatus.Load().current(image, args.Mirror)
 		status.Obstacle = m.obstacle.Load()
 		known = *m.partitions.Load()
 	}

@@ -38,6 +38,31 @@ type syncer struct {
 	shareGroups map[string]*shareGroup
 }
 
+// syncStatus is what the rounds have found. It also names the topics for which that becomes wrong if they join the
+// mirror before the next round.
+type syncStatus struct {
+	mirrortag.SyncStatus
+	// outside holds the topics that were not part of the mirror at SyncedAtMs, and in which a source group had offsets.
+	outside map[string]bool
+	// conflicts holds the topics that Problems reports because this cluster has another topic with the name.
+	conflicts map[string]bool
+}
+
+// current returns the part of the status that is still true for a mirror in an image.
+func (s *syncStatus) current(image *metadata.Image, mirror string) mirrortag.SyncStatus {
+	status := s.SyncStatus
+	for topic := range s.outside {
+		if t := image.MirroredTopic(topic); t.Mirror == mirror && t.State.IsReadOnly() {
+			status.SyncedAtMs = 0
+		}
+	}
+	status.Problems = slices.DeleteFunc(slices.Clone(s.Problems), func(p mirrortag.Problem) bool {
+		isReplaced := image.Topic(p.Topic) == nil && image.AwaitsRecopy(mirror, p.Topic)
+		return s.conflicts[p.Topic] && (isReplaced || image.MirroredTopic(p.Topic).Mirror == mirror)
+	})
+	return status
+}
+
 // problem is a mirrortag.Problem, and its effect on a promotion.
 type problem struct {
 	mirrortag.Problem
@@ -103,7 +128,7 @@ func (s *syncer) run(ctx context.Context) {
 	for count := 0; ctx.Err() == nil; count++ {
 		delay := s.definition.Spec.SyncInterval()
 		if !s.service.isCoordinator() {
-			s.syncStatus.Store(&mirrortag.SyncStatus{}) // It would be outdated if this broker coordinated again.
+			s.syncStatus.Store(&syncStatus{}) // It would be outdated if this broker coordinated again.
 		}
 		if !s.needsSync() {
 			count = -1
@@ -131,6 +156,12 @@ type round struct {
 	problems []problem
 	// unselected is complete only after a round without an error.
 	unselected mirrortag.Unselected
+	// outside and conflicts are as in syncStatus.
+	outside, conflicts map[string]bool
+}
+
+func (s *syncer) newRound(isFull bool) *round {
+	return &round{syncer: s, isFull: isFull, outside: map[string]bool{}, conflicts: map[string]bool{}}
 }
 
 // runRound copies the topics, ACLs and group offsets once. If awaited is not nil, the round waits for the records of
@@ -140,7 +171,8 @@ func (s *syncer) runRound(ctx context.Context, isFull bool, awaited func(topic s
 		return nil, err
 	}
 	defer s.turn.Release(1)
-	r, status := &round{syncer: s, isFull: isFull}, *s.syncStatus.Load()
+	r := s.newRound(isFull)
+	status := *s.syncStatus.Load()
 	err := r.run(ctx, &status, awaited)
 	r.problems = slices.Concat(r.problems, s.fullProblems, s.aclProblems)
 	if err == nil {
@@ -149,6 +181,7 @@ func (s *syncer) runRound(ctx context.Context, isFull bool, awaited func(topic s
 		}
 	}
 	if r.topology != nil { // Otherwise keep the problems, because a failover reports them.
+		status.conflicts = r.conflicts
 		status.Problems = nil
 		for _, p := range limitList(r.problems) {
 			status.Problems = append(status.Problems, p.Problem)
@@ -161,7 +194,7 @@ func (s *syncer) runRound(ctx context.Context, isFull bool, awaited func(topic s
 }
 
 // publish stores the status of a round, and logs what is new.
-func (m *mirror) publish(status mirrortag.SyncStatus, err error) {
+func (m *mirror) publish(status syncStatus, err error) {
 	status.Error = ""
 	if err != nil {
 		status.Error = messageOf(err)
@@ -179,7 +212,7 @@ func (m *mirror) publish(status mirrortag.SyncStatus, err error) {
 	}
 }
 
-func (r *round) run(ctx context.Context, status *mirrortag.SyncStatus, awaited func(string) bool) error {
+func (r *round) run(ctx context.Context, status *syncStatus, awaited func(string) bool) error {
 	definition, err := r.service.image().Mirror(r.name)
 	if err != nil {
 		return err
@@ -187,7 +220,7 @@ func (r *round) run(ctx context.Context, status *mirrortag.SyncStatus, awaited f
 	// Read the groups first. The topology then shows whether their offsets may belong to a recreated topic.
 	start := time.Now()
 	groups, unselected, groupsErr := r.readGroups(ctx)
-	if r.topology, err = r.source.describe(ctx, nil); err != nil {
+	if r.topology, err = r.listTopics(ctx); err != nil {
 		return err
 	}
 	if err := r.topology.checkCluster(definition); err != nil {
@@ -230,6 +263,7 @@ func (r *round) run(ctx context.Context, status *mirrortag.SyncStatus, awaited f
 	if isCurrent {
 		status.SyncedAtMs = start.UnixMilli()
 		status.Groups = copied
+		status.outside = r.outside
 	}
 	return nil
 }

@@ -199,6 +199,7 @@ func (r *round) translateOffsets(g *sourceGroup) (saved group.Saved, isWhole boo
 			if t := r.status.image.MirroredTopic(o.Topic); t.Mirror == r.name && t.State.IsReadOnly() {
 				isWhole = false
 			}
+			r.outside[o.Topic] = true
 			continue
 		}
 		p := r.status.of(tp)

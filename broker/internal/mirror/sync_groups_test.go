@@ -37,7 +37,7 @@ func TestRoundThatMeetsAFailoverIsNotCurrent(t *testing.T) {
 		}
 		r := &round{
 			syncer: &syncer{link: &link{mirror: &mirror{name: "east"}}},
-			status: &clusterStatus{image: delta.Apply(0, 0)},
+			status: &clusterStatus{image: delta.Apply(0, 0)}, outside: map[string]bool{},
 		}
 		g := &sourceGroup{Group: new(client.Group), offsets: []kadm.Offset{{Topic: "a"}, {Topic: "not mirrored"}}}
 		if _, isWhole := r.translateOffsets(g); isWhole != want {
@@ -197,7 +197,7 @@ func TestRoundIsCurrentUnlessAnImportFailsTemporarily(t *testing.T) {
 		c.copyFor(0)
 		check := func(name string, isCurrent bool, want map[string]effect) {
 			t.Helper()
-			c.east.syncStatus.Store(new(mirrortag.SyncStatus))
+			c.east.syncStatus.Store(new(syncStatus))
 			expect(t, name, effectsOf(c.round(true)), want)
 			expect(t, name+" is current", c.east.syncStatus.Load().SyncedAtMs != 0, isCurrent)
 		}
@@ -244,7 +244,7 @@ func TestOffsetsWaitForTheRecordsThatCanStillArrive(t *testing.T) {
 		check("a halted topic", nil, false, true)
 		c.addPair("0-behind", "", "a")
 		c.source.groups["g"].offsets = map[string]int64{"0-behind": 1, "a": 0}
-		c.east.syncStatus.Store(new(mirrortag.SyncStatus))
+		c.east.syncStatus.Store(new(syncStatus))
 		check("another topic is awaited", selector([]string{"a"}), false, true)
 		expect(t, "partial import", []any{c.groups.imported, c.east.syncStatus.Load().SyncedAtMs}, "[[g@0 g@1] 0]")
 		check("a topic that is behind", nil, true, true)

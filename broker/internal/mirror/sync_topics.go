@@ -52,6 +52,30 @@ func (s *Service) belongsToOneCluster(name string) bool {
 // maxPartitions limits what a source can make this cluster create.
 const maxPartitions = 200_000
 
+// listTopics returns the source's topics. A list omits the topics that the mirror's user may not describe. That must not
+// look like the deletion of a topic that waits for its new copy, so listTopics asks for such a topic by its name.
+func (r *round) listTopics(ctx context.Context) (*topology, error) {
+	all, err := r.source.describe(ctx, nil)
+	if err != nil {
+		return nil, err
+	}
+	var unlisted []string
+	for _, p := range pendingRecopies(r.service.image(), r.name) {
+		if all.topics[p.Topic] == nil {
+			unlisted = append(unlisted, p.Topic)
+		}
+	}
+	if len(unlisted) == 0 {
+		return all, nil
+	}
+	named, err := r.source.describe(ctx, unlisted)
+	if err != nil {
+		return nil, err
+	}
+	maps.Copy(all.topics, named.topics)
+	return all, nil
+}
+
 // copyTopics creates the new topics, and makes the mirrored ones follow the source's partitions, epochs and settings.
 func (r *round) copyTopics(ctx context.Context) error {
 	image := r.service.image()
@@ -100,8 +124,9 @@ func (s *Service) Uncopied(ctx context.Context, selection mirrortag.Selection) (
 	if l == nil {
 		return nil, unavailable(errors.New("the mirror has no connection to its source"))
 	}
-	r := &round{syncer: l.syncer, isStopped: definition.IsStopped}
-	if r.topology, err = l.source.describe(ctx, nil); err != nil {
+	r := l.syncer.newRound(false)
+	r.isStopped = definition.IsStopped
+	if r.topology, err = r.listTopics(ctx); err != nil {
 		return nil, invalid("Broker %d %v.", s.opts.NodeID, err)
 	}
 	image, selects := s.image(), selector(selection.Topics)
@@ -239,6 +264,7 @@ func (r *round) reportConflict(topic, reason, advice string) {
 	} else if kafka.IsControlTopic(topic) {
 		flag = "--skip-definitions"
 	}
+	r.conflicts[topic] = true
 	r.problems = append(r.problems, topicProblem(topic, kafka.Errorf(kerr.TopicAlreadyExists, "%s", reason),
 		fmt.Sprintf("%s'moldau mirrors alter %s %s' leaves the topic out", advice, r.name, flag)))
 }

@@ -225,3 +225,44 @@ func TestFailureIsLoggedOnceAndKeepsTheProblems(t *testing.T) {
 		}
 	})
 }
+
+func TestPendingRecopyEndsOnlyIfTheSourceReportsTheTopicAsUnknown(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		d := c.addFrozen("a", 2)
+		d.Recopy = "reason"
+		must.OK(t, c.resume(d))
+		c.source.edit(func() { c.source.topics["a"].isDenied = true })
+		expect(t, "effects while denied", effectsOf(c.round(false)), map[string]effect{"a": blocks})
+		expect(t, "pending while denied", c.image().AwaitsRecopy("east", "a"), true)
+
+		c.source.edit(func() { delete(c.source.topics, "a") })
+		c.round(false)
+		expect(t, "pending after the deletion", c.image().AwaitsRecopy("east", "a"), false)
+	})
+}
+
+func TestRoundIsNoEvidenceForATopicThatJoinsTheMirrorLater(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		c.addPair("a", "a", "a")
+		c.setState("a", nil, func(t *metadata.MirroredTopic) {
+			t.Mirror = "west"
+			t.State = mirrortag.Stopped
+		})
+		c.source.groups = map[string]*fakeGroup{"g": {offsets: at("a", 1)}}
+		check := func(name string, want string) {
+			t.Helper()
+			status := c.east.service.localStatus(c.image(), StatusArgs{Mirror: "east"}).Sync
+			expect(t, name+": has an age, and conflicts", []any{status.SyncedAtMs != 0, len(status.Problems)}, want)
+		}
+		c.round(true)
+		check("local topic", "[true 1]")
+		c.setState("a", nil, func(t *metadata.MirroredTopic) {
+			t.Mirror = "east"
+			t.State = mirrortag.Mirroring
+		})
+		check("after a failback", "[false 0]")
+		c.copyFor(0)
+		c.round(true)
+		check("after the next round", "[true 0]")
+	})
+}

@@ -182,6 +182,9 @@ func (d *drill) checkLag(_ context.Context, c *DrillCheck) error {
 			c.warnf("%s has missed %s", t.Name, human.Count(t.Skipped, "offset"))
 		}
 	}
+	if d.mirror.Lag == mirrortag.UnknownLag && len(c.Unchecked) == 0 && len(c.Failures) == 0 {
+		c.unknownf("the lag of a topic that has no copy is unknown")
+	}
 	return nil
 }
 

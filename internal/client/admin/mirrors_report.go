@@ -16,7 +16,7 @@ import (
 type MirrorReport struct {
 	Mirror string              `json:"mirror"`
 	Topics []mirrortag.Outcome `json:"topics"`
-	// Problems lists what the mirror could not copy. Only FailoverMirror sets it.
+	// Problems lists what the mirror could not copy. Only FailoverMirror and ReportMirror set it.
 	Problems []mirrortag.Problem `json:"problems,omitempty"`
 	// Unselected names what stays in the source. Only FailoverMirror and PromoteMirror set it, and only if it is known.
 	Unselected *mirrortag.Unselected `json:"unselected,omitempty"`
@@ -31,11 +31,32 @@ type MirrorReport struct {
 // ReportMirror returns the stored report of each stopped topic, and for other topics that of a failover now.
 func (cl *Client) ReportMirror(ctx context.Context, sel mirrortag.Selection) (_ *MirrorReport, err error) {
 	defer convertError(&err)
+	report, err := cl.reportOutcomes(ctx, sel)
+	if err != nil {
+		return nil, err
+	}
+	m, err := cl.DescribeMirror(ctx, mirrortag.DescribeArgs{Selection: sel})
+	if err != nil {
+		return nil, err
+	}
+	report.Problems = selectedProblems(m, sel.Topics)
+	return report, nil
+}
+
+// reportOutcomes returns a report that has only Mirror and Topics.
+func (cl *Client) reportOutcomes(ctx context.Context, sel mirrortag.Selection) (*MirrorReport, error) {
 	outcomes, err := callMirror(ctx, cl, mirrortag.Report, sel)
 	if err != nil {
 		return nil, err
 	}
 	return &MirrorReport{Mirror: sel.Mirror, Topics: nonNil(outcomes)}, nil
+}
+
+// selectedProblems returns a mirror's problems without those of other topics. If topics is empty, it returns all.
+func selectedProblems(m *mirrortag.Mirror, topics []string) []mirrortag.Problem {
+	return slices.DeleteFunc(slices.Clone(m.Sync.Problems), func(p mirrortag.Problem) bool {
+		return len(topics) > 0 && p.Topic != "" && !slices.Contains(topics, p.Topic)
+	})
 }
 
 // NumPartitions returns the number of partitions in the report.

@@ -33,3 +33,18 @@ func TestFailoverFindingsAreCompleteAndShort(t *testing.T) {
 		}
 	}
 }
+
+func TestDrillDoesNotPassAnUnknownLagOfATopicWithoutACopy(t *testing.T) {
+	existing := mirrortag.Topic{Name: "a", State: mirrortag.Mirroring}
+	d := &drill{
+		client: &Client{opts: Options{Now: time.Now}},
+		mirror: &mirrortag.Mirror{Lag: mirrortag.UnknownLag, Topics: []mirrortag.Topic{existing}},
+	}
+	var c DrillCheck
+	if err := d.checkLag(t.Context(), &c); err != nil {
+		t.Fatal(err)
+	}
+	if c.conclude(time.Now()); c.Status != StatusUnknown {
+		t.Errorf("the status is %s, want %s", c.Status, StatusUnknown)
+	}
+}

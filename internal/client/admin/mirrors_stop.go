@@ -46,9 +46,7 @@ func (cl *Client) FailoverMirror(ctx context.Context, req StopMirrorRequest) (_ 
 		return report, nil
 	}
 	report.AlreadyStopped = stoppedTopics(before)
-	report.Problems = slices.DeleteFunc(before.Sync.Problems, func(p mirrortag.Problem) bool {
-		return len(req.Topics) > 0 && p.Topic != "" && !slices.Contains(req.Topics, p.Topic)
-	})
+	report.Problems = selectedProblems(before, req.Topics)
 	if len(req.Topics) == 0 && !before.IsStopped {
 		report.Unselected = before.Sync.Unselected
 		if report.Unselected == nil {
@@ -78,7 +76,7 @@ func (cl *Client) stopMirror(ctx context.Context, req StopMirrorRequest) (*Mirro
 			return nil, withHint(err, "the brokers continue to make the topics writable; repeat the command to wait")
 		}
 	}
-	report, err := cl.ReportMirror(ctx, req.Selection)
+	report, err := cl.reportOutcomes(ctx, req.Selection)
 	if err == nil && req.DryRun && req.KeepRecords {
 		for i, o := range report.Topics {
 			report.Topics[i].ExceedsRetention = o.ExceedsRetention && o.State.HasStopped()

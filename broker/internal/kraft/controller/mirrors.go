@@ -328,15 +328,17 @@ func (c *Core) deleteForRecopy(
 }
 
 // checkNoPendingRecopy returns POLICY_VIOLATION if a failback has deleted a topic, and its mirror has not yet created
-// the copy. A producer would otherwise create the topic automatically, and the kept offsets would be lost.
+// the copy. A producer would otherwise create the topic automatically, and the local groups would lose the offsets
+// that the failback has kept for the copy.
 func (c *Core) checkNoPendingRecopy(topic string) error {
 	mirror := c.image.LastMirroredTopic(topic).Mirror
 	if c.image.Topic(topic) != nil || !c.image.AwaitsRecopy(mirror, topic) ||
 		!slices.Contains(c.image.MirrorNames(), mirror) {
 		return nil
 	}
-	return kafka.Errorf(kerr.PolicyViolation, "The mirror %s is about to copy the topic %s again. If its source is "+
-		"lost, run 'moldau mirrors failover %[1]s' and 'moldau mirrors delete %[1]s' first.", mirror, topic)
+	return kafka.Errorf(kerr.PolicyViolation, "The mirror %s must copy the topic %s again. Wait for the copy. If the "+
+		"source is lost, end the whole mirror with 'moldau mirrors failover %[1]s' and 'moldau mirrors delete %[1]s'.",
+		mirror, topic)
 }
 
 // firstOwnEpoch returns the leader epoch in which a mirrored topic becomes writable. The source may go on with the next
