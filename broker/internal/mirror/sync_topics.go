@@ -52,8 +52,8 @@ func (s *Service) belongsToOneCluster(name string) bool {
 // maxPartitions limits what a source can make this cluster create.
 const maxPartitions = 200_000
 
-// listTopics returns the source's topics. A list omits the topics that the mirror's user may not describe. That must not
-// look like the deletion of a topic that waits for its new copy, so listTopics asks for such a topic by its name.
+// listTopics returns the source's topics. A list omits the topics that the mirror's user may not describe. That must
+// not look like the deletion of a topic that waits for its new copy, so listTopics asks for such a topic by its name.
 func (r *round) listTopics(ctx context.Context) (*topology, error) {
 	all, err := r.source.describe(ctx, nil)
 	if err != nil {
