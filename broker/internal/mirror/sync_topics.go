@@ -196,7 +196,8 @@ func (r *round) classifyTopics(ctx context.Context, image *metadata.Image) (adde
 		source, state := r.topology.topics[name], image.MirroredTopic(name)
 		isOwn := state.Mirror == r.name
 		wasDeletedAfterFailover := image.StateAtDeletion(r.name, name) == mirrortag.Stopped
-		isWanted := isOwn || image.AwaitsRecopy(r.name, name) || (!r.isStopped && r.selectsTopic(name))
+		mayBeAdded := !isOwn && !r.isStopped && r.selectsTopic(name)
+		isWanted := isOwn || mayBeAdded || image.AwaitsRecopy(r.name, name)
 		switch {
 		case isOwn && (state.State != mirrortag.Mirroring || source.isRecreated(state.SourceID)):
 		case isOwn && r.definition.FollowsFormerSource(state):

@@ -44,7 +44,8 @@ func TestDrillDoesNotPassAnUnknownLagOfATopicWithoutACopy(t *testing.T) {
 	if err := d.checkLag(t.Context(), &c); err != nil {
 		t.Fatal(err)
 	}
-	if c.conclude(time.Now()); c.Status != StatusUnknown {
+	c.conclude(time.Now())
+	if c.Status != StatusUnknown {
 		t.Errorf("the status is %s, want %s", c.Status, StatusUnknown)
 	}
 }
