@@ -281,6 +281,16 @@ func (im *Image) AwaitsRecopy(mirror, topic string) bool {
 	return im.StateAtDeletion(mirror, topic) == mirrortag.Frozen
 }
 
+// TopicsAwaitingRecopy returns the names for which AwaitsRecopy is true, in order.
+func (im *Image) TopicsAwaitingRecopy(mirror string) (names []string) {
+	for name := range im.MirroredTopicNames() {
+		if im.AwaitsRecopy(mirror, name) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 // MirroredTopicNames yields the names for which LastMirroredTopic is not zero, in order.
 func (im *Image) MirroredTopicNames() iter.Seq[string] { return topicDocuments.names(im) }
 

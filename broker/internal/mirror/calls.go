@@ -241,11 +241,11 @@ func (s *Service) Describe(
 		if m.IsStopped && !hasWork(image, name) {
 			m.Sync.Error = ""
 		}
-		pending := pendingRecopies(image, name)
-		if slices.ContainsFunc(pending, func(p mirrortag.Problem) bool { return selects(p.Topic) }) {
+		pending := image.TopicsAwaitingRecopy(name)
+		if slices.ContainsFunc(pending, selects) {
 			m.Lag = mirrortag.UnknownLag
 		}
-		m.Sync.Problems = append(pending, m.Sync.Problems...)
+		m.Sync.Problems = append(recopyProblems(pending), m.Sync.Problems...)
 		hasTopics := false
 		for topic, state := range image.TopicsOfMirror(name) {
 			hasTopics = true
@@ -263,15 +263,13 @@ func (s *Service) Describe(
 	return all, nil
 }
 
-// pendingRecopies returns a problem for each topic that a failback has deleted and that has not been created again.
-func pendingRecopies(image *metadata.Image, mirror string) (problems []mirrortag.Problem) {
-	for name := range image.MirroredTopicNames() {
-		if image.AwaitsRecopy(mirror, name) {
-			problems = append(problems, mirrortag.Problem{
-				Topic: name, Message: "a failback has deleted the topic " + name + ", and its new copy has not begun",
-				Hint: "the mirror creates it as a read-only topic when the source describes it, even after a failover",
-			})
-		}
+// recopyProblems returns a problem for each of the topics, which a failback has deleted to copy them again.
+func recopyProblems(topics []string) (problems []mirrortag.Problem) {
+	for _, name := range topics {
+		problems = append(problems, mirrortag.Problem{
+			Topic: name, Message: "a failback has deleted the topic " + name + ", and its new copy has not begun",
+			Hint: "the mirror creates it as a read-only topic when the source describes it, even after a failover",
+		})
 	}
 	return problems
 }

@@ -554,7 +554,7 @@ func TestGroupsKeepTheirOffsetsInATopicThatIsCopiedAgain(t *testing.T) {
 		c.define(func(m *metadata.Mirror) { m.IsStopped = true })
 		must.OK(t, c.resume(d))
 		expect(t, "deleted", c.image().Topic("a") == nil, true)
-		expect(t, "problems", pendingRecopies(c.image(), "east")[0].Topic, "a")
+		expect(t, "topics that wait for their copy", c.image().TopicsAwaitingRecopy("east"), []string{"a"})
 		expect(t, "problems in the metrics", c.east.service.Stats()[0].Problems, 1)
 		expect(t, "needs rounds", c.east.needsSync(), true)
 		c.round(true)

@@ -242,7 +242,7 @@ func (s *Service) Stats() (all []Stats) {
 		status := s.localStatus(image, StatusArgs{Mirror: name})
 		stats := Stats{
 			Mirror: name, Lags: map[string]mirrortag.Lag{}, Bytes: m.bytes.Load(), Skipped: m.skipped.Load(),
-			IsSyncing: m.needsSync(), Problems: len(pendingRecopies(image, name)) + len(status.Sync.Problems),
+			IsSyncing: m.needsSync(), Problems: len(image.TopicsAwaitingRecopy(name)) + len(status.Sync.Problems),
 			SyncAge: time.Since(latest(m.started, time.UnixMilli(status.Sync.SyncedAtMs))),
 		}
 		for topic, partitions := range status.Topics {

@@ -59,12 +59,8 @@ func (r *round) listTopics(ctx context.Context) (*topology, error) {
 	if err != nil {
 		return nil, err
 	}
-	var unlisted []string
-	for _, p := range pendingRecopies(r.service.image(), r.name) {
-		if all.topics[p.Topic] == nil {
-			unlisted = append(unlisted, p.Topic)
-		}
-	}
+	pending := r.service.image().TopicsAwaitingRecopy(r.name)
+	unlisted := slices.DeleteFunc(pending, func(name string) bool { return all.topics[name] != nil })
 	if len(unlisted) == 0 {
 		return all, nil
 	}

@@ -391,7 +391,7 @@ func (f *Fetch) readPartitions() (respond bool) {
 	size, left := 0, f.MaxBytes
 	for i := range f.Partitions {
 		w, result := &f.Partitions[i], &f.Results[i]
-		*result = f.manager.readPartition(f.FetchParams, w, &f.replicas[i], left, size == 0)
+		*result = f.manager.readPartition(&f.FetchParams, w, &f.replicas[i], left, size == 0)
 		respond = respond || f.shouldRespond(w, result.status(), size)
 		size += result.Records.Size
 		left = max(0, left-result.Records.Size)
@@ -414,7 +414,9 @@ func (f *FetchResult) status() partitionStatus {
 
 // readPartition reads the records of one partition of a fetch. r points to the cached Replica of the partition. If that
 // is nil, readPartition looks up the Replica and caches it.
-func (m *Manager) readPartition(params FetchParams, w *FetchPartition, r **Replica, left int, minOne bool) FetchResult {
+func (m *Manager) readPartition(
+	params *FetchParams, w *FetchPartition, r **Replica, left int, minOne bool,
+) FetchResult {
 	switch {
 	case w.Err != nil:
 		return errorResult(w.Err)
@@ -429,7 +431,7 @@ func (m *Manager) readPartition(params FetchParams, w *FetchPartition, r **Repli
 	}
 	fetched, err := (*r).readRecords(params, w, left, minOne)
 	if err != nil {
-		return errorResult((*r).routedError(&params, err))
+		return errorResult((*r).routedError(params, err))
 	}
 	return fetched
 }
@@ -445,12 +447,13 @@ func (r *Replica) ReadAsLeader(
 		CurrentLeaderEpoch: epoch,
 		LastFetchedEpoch:   kafka.NoLeaderEpoch,
 	}
-	return r.readRecords(FetchParams{Replica: kafka.NoNode, Isolation: isolation, LeaderOnly: true}, &w, maxBytes, true)
+	params := FetchParams{Replica: kafka.NoNode, Isolation: isolation, LeaderOnly: true}
+	return r.readRecords(&params, &w, maxBytes, true)
 }
 
 // readRecords validates the request and reads at most left bytes from the log. If minOne is true, it returns the first
 // batch even if that batch exceeds the limit.
-func (r *Replica) readRecords(params FetchParams, w *FetchPartition, left int, minOne bool) (FetchResult, error) {
+func (r *Replica) readRecords(params *FetchParams, w *FetchPartition, left int, minOne bool) (FetchResult, error) {
 	if err := r.Log().Offline(); err != nil {
 		return FetchResult{}, err
 	}
@@ -502,7 +505,7 @@ func endsEarly(records *storage.Slice, end kafka.Offset) bool {
 
 // prepareRead does the part of a read that needs r.mu. It validates the request, and returns a result without records
 // and the offset up to which records may be read.
-func (r *Replica) prepareRead(params FetchParams, w *FetchPartition) (f FetchResult, end kafka.Offset, err error) {
+func (r *Replica) prepareRead(params *FetchParams, w *FetchPartition) (f FetchResult, end kafka.Offset, err error) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	if err := r.checkFetch(params, w); err != nil {
@@ -520,12 +523,12 @@ func (r *Replica) prepareRead(params FetchParams, w *FetchPartition) (f FetchRes
 	}
 	if w.LastFetchedEpoch >= 0 {
 		err = r.checkDivergence(w, &f)
-		if f.Diverging && w.Offset > f.leaderEnd && r.actsAsLeaderLocked(&params) {
+		if f.Diverging && w.Offset > f.leaderEnd && r.actsAsLeaderLocked(params) {
 			err = ErrOutsideFollowerLog // This log may only be behind.
 		}
 	}
 	if params.Rack != "" || params.RoutedRack != "" {
-		f.ReadReplica, f.Redirected = r.redirectLocked(&params, w.Offset)
+		f.ReadReplica, f.Redirected = r.redirectLocked(params, w.Offset)
 	}
 	f.catchUp = r.catchUpOf(params.Replica)
 	if f.catchUp != nil && err == nil && !f.Diverging {
@@ -553,11 +556,11 @@ func (r *Replica) preferredReadReplica(rack string, offset kafka.Offset) (kafka.
 
 // checkFetch returns an error if the fetch must be rejected because of its topic ID, its epochs or this node's role.
 // The caller must hold r.mu.
-func (r *Replica) checkFetch(params FetchParams, w *FetchPartition) error {
+func (r *Replica) checkFetch(params *FetchParams, w *FetchPartition) error {
 	if !w.TopicID.IsZero() && !r.topicID.IsZero() && w.TopicID != r.topicID {
 		return kerr.InconsistentTopicID
 	}
-	if err := r.checkReadable(w.CurrentLeaderEpoch, r.needsLeaderLocked(&params)); err != nil {
+	if err := r.checkReadable(w.CurrentLeaderEpoch, r.needsLeaderLocked(params)); err != nil {
 		return err
 	}
 	if !params.fromFollower() {
@@ -637,12 +640,12 @@ func (f *Fetch) recordFollowerFetch() {
 	now := f.manager.now()
 	for i, r := range f.replicas {
 		if r != nil && f.Results[i].Err == nil && !f.Results[i].Diverging {
-			r.onFollowerFetch(f.FetchParams, &f.Partitions[i], &f.Results[i], now)
+			r.onFollowerFetch(&f.FetchParams, &f.Partitions[i], &f.Results[i], now)
 		}
 	}
 }
 
-func (r *Replica) onFollowerFetch(params FetchParams, w *FetchPartition, got *FetchResult, now time.Time) {
+func (r *Replica) onFollowerFetch(params *FetchParams, w *FetchPartition, got *FetchResult, now time.Time) {
 	r.mu.Lock()
 	r.core.RecordFollowerFetch(partition.Fetch{
 		Replica: params.Replica, BrokerEpoch: params.ReplicaEpoch, LeaderEpoch: got.leaderEpoch,
@@ -693,8 +696,8 @@ func (f *Fetch) probePartition(r *Replica, w *FetchPartition, enough int) partit
 		return partitionStatus{failed: true}
 	}
 	r.mu.RLock()
-	err := r.checkFetch(f.FetchParams, w)
-	end, _ := r.fetchEndLocked(f.FetchParams, w)
+	err := r.checkFetch(&f.FetchParams, w)
+	end, _ := r.fetchEndLocked(&f.FetchParams, w)
 	status := partitionStatus{awaitsFetch: f.fromFollower() && r.core.AwaitsFetchFrom(f.Replica)}
 	r.mu.RUnlock()
 	status.highWatermark = r.Log().HighWatermark()

@@ -56,13 +56,15 @@ func (r *Replica) readForConsumer(f *FetchResult, q RemoteRead) error {
 		err = r.completeRead(f, &records, q)
 	}
 	switch {
-	case errors.Is(err, storage.ErrOffloaded):
-		return r.readOffloaded(f, q)
 	case err == nil:
 		f.Records = records
 		f.EndsEarly = endsEarly(&records, q.UpTo)
+		return nil
+	case errors.Is(err, storage.ErrOffloaded):
+		return r.readOffloaded(f, q)
+	default:
+		return f.absorbPending(err)
 	}
-	return f.absorbPending(err)
 }
 
 // absorbPending turns ErrRemotePending into f.Pending, and returns any other error.
@@ -126,7 +128,7 @@ func (r *Replica) readOffloaded(f *FetchResult, q RemoteRead) (err error) {
 // probeRemote is like probePartition for a consumer's fetch whose first record is remote. It has to read, because only
 // a read starts the download. It counts about maxBytes, but at least one batch.
 func (f *Fetch) probeRemote(r *Replica, w *FetchPartition, maxBytes int, status partitionStatus) partitionStatus {
-	got, err := r.readRecords(f.FetchParams, w, maxBytes, true)
+	got, err := r.readRecords(&f.FetchParams, w, maxBytes, true)
 	if err != nil {
 		return partitionStatus{failed: true}
 	}

@@ -74,7 +74,7 @@ func (m *Manager) ThrottledRates() (leader, follower, alterLogDirs float64) {
 }
 
 // leaderThrottle returns the leader replication throttle if it applies to the given fetch, and nil otherwise.
-func (r *Replica) leaderThrottle(params FetchParams) *throttle {
+func (r *Replica) leaderThrottle(params *FetchParams) *throttle {
 	if params.fromFollower() &&
 		r.Log().Config().LeaderThrottledReplicas.Has(r.TopicPartition().Partition, r.manager.options.NodeID) {
 		return r.manager.throttles.leader
@@ -88,7 +88,7 @@ func (r *Replica) leaderThrottle(params FetchParams) *throttle {
 //
 // Differs from Kafka: replication throttles do not apply to a follower that is about to join the ISR, because it
 // already holds back the high watermark.
-func (r *Replica) fetchEndLocked(params FetchParams, w *FetchPartition) (end kafka.Offset, retryAfter time.Duration) {
+func (r *Replica) fetchEndLocked(params *FetchParams, w *FetchPartition) (end kafka.Offset, retryAfter time.Duration) {
 	end = r.ReadEnd(params.Isolation)
 	if t := r.leaderThrottle(params); t != nil && !r.core.WaitsFor(params.Replica, r.manager.now()) && t.delay() > 0 {
 		return min(end, w.Offset), 0
