@@ -40,6 +40,8 @@ type machine struct {
 	bootClockError atomic.Int64
 	indexes        sync.Map
 	isIndexBroken  atomic.Bool
+	// backupStepDelay is the time for which the node postpones each step of another broker's backup.
+	backupStepDelay atomic.Int64
 
 	mu      sync.Mutex // mu guards the fields below.
 	disk    *memfs.FS
@@ -121,6 +123,9 @@ func (m *machine) runProcess(ctx context.Context) {
 	})
 	cfg.Listen = func(ctx context.Context, _, address string) (net.Listener, error) { return m.listen(ctx, p, address) }
 	cfg.Dial = func(ctx context.Context, _, address string) (net.Conn, error) { return m.dial(ctx, p, address) }
+	if m.cluster.tier.backups {
+		cfg.Intercept = m.delayBackupStep
+	}
 	node, err := broker.Start(runCtx, cfg)
 	if err == nil {
 		select {

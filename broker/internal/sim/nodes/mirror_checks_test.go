@@ -79,10 +79,12 @@ func compareOverlap(topic string, source, mirror logCopy) error {
 
 // beginSameEpoch reports whether one of two batches at the same offset is the placeholder that a mirror writes for the
 // other. A fetch does not return placeholders, so a mirror knows only their first offset and their epoch. After a
-// failover, that mirror is the source.
+// failover, that mirror is the source. The other batch may still have its records, because the mirror may have fetched
+// from a replica whose compaction was further ahead.
 func beginSameEpoch(a, b record.Batch) bool {
-	arePlaceholders := segment.IsPlaceholder(a) && segment.IsPlaceholder(b)
-	return arePlaceholders && min(a.LastOffsetDelta(), b.LastOffsetDelta()) == 0 && a.LeaderEpoch() == b.LeaderEpoch()
+	isOfMirror := func(b record.Batch) bool { return segment.IsPlaceholder(b) && b.LastOffsetDelta() == 0 }
+	hasPlaceholder := isOfMirror(a) || isOfMirror(b)
+	return hasPlaceholder && a.LeaderEpoch() == b.LeaderEpoch()
 }
 
 // compareFailovers checks that each epoch after a failover begins at the same offset in both logs, where both have the

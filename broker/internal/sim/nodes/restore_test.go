@@ -14,10 +14,14 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/broker"
+	"moldau.dev/moldau/broker/internal/remote/backup"
 	"moldau.dev/moldau/broker/internal/sim"
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 	"moldau.dev/moldau/internal/kafka/extension/storetag"
 	"moldau.dev/moldau/internal/objstore/memstore"
 	"moldau.dev/moldau/internal/objstore/restorepoint"
@@ -41,11 +45,13 @@ func backups(l *load) func() error {
 		before := acknowledged{l.ledger.AckedEndOffsets(), l.transactions.Committed(), time.Now()}
 		maps.Copy(before.ends, l.table.AckedEndOffsets())
 		m := sim.Pick(rng, l.brokers...)
-		// Make one broker take each step late, so that transactions can commit between the cuts of the brokers. Do not
-		// delay a retry, because a slow backup often fails when a topic is created or deleted meanwhile.
+		// Make one broker take each step late, so that transactions can commit and delayed records can be delivered
+		// between the cuts of the brokers. Do not delay a retry, because a slow backup often fails when a topic is
+		// created or deleted meanwhile.
 		if late := sim.Pick(rng, l.brokers...); late != m && !retrying {
 			// The delay ends after the cut. During the uploads, it would be a fault that outlasts the recovery.
-			undo := sync.OnceFunc(l.network.delay(rng.UpTo(250*time.Millisecond), link{m.host, late.host}))
+			late.backupStepDelay.Store(int64(rng.UpTo(500 * time.Millisecond)))
+			undo := sync.OnceFunc(func() { late.backupStepDelay.Store(0) })
 			time.AfterFunc(5*time.Second, undo)
 			defer undo()
 		}
@@ -71,6 +77,18 @@ func backups(l *load) func() error {
 		}
 	})
 	return func() error { return nil }
+}
+
+// delayBackupStep implements broker.Config.Intercept. A slow link would not do, because it also delays the commits that
+// must not fall between two cuts.
+func (m *machine) delayBackupStep(ctx context.Context, r *broker.ClientRequest) (none broker.Interception) {
+	if delay := time.Duration(m.backupStepDelay.Load()); delay > 0 && r.Key == kmsg.DescribeCluster {
+		req, _ := r.Decode()
+		if _, isStep := rpc.ArgsOf(backup.Step, req); isStep {
+			pause(ctx, delay)
+		}
+	}
+	return none
 }
 
 // restoredWorkloads can continue on the topics of a restored cluster.
