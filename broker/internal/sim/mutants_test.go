@@ -473,10 +473,11 @@ var bugs = []bug{
 		violation:  "no progress|the coordinator has",
 	},
 	{
+		// The brokers find such a transaction in both logs, so a bug in only one of these searches loses no record.
 		name:       "do not save the transactions that a failover has aborted",
-		file:       "mirror/compare.go",
-		right:      "t.FirstOffset < int64(p.common)",
-		wrong:      "false",
+		file:       "../../internal/client/admin/mirrors_discard.go",
+		right:      "case !isRemoved && !isAbortedInSource && r.Offset < p.Common-p.Undecided:",
+		wrong:      "case !isRemoved:",
 		simulation: mirrors,
 		violation:  "records are lost",
 	},
