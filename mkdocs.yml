@@ -121,6 +121,7 @@ nav:
           - operations/upgrade.md
           - operations/replace-disk.md
           - operations/failover.md
+          - operations/sick-brokers.md
           - operations/tiered-storage.md
           - operations/diskless.md
           - operations/backup.md
@@ -228,6 +229,7 @@ nav:
           - internals/adr/0027-share-backoff-and-expiry.md
           - internals/adr/0028-verdicts.md
           - internals/adr/0029-one-path.md
+          - internals/adr/0030-sick-brokers.md
       - File formats:
           - internals/formats/README.md
           - internals/formats/log.md

@@ -197,6 +197,30 @@ groups:
           description: >-
             When the disk is full, appends fail with KAFKA_STORAGE_ERROR until space is freed. Reads and deletions
             continue.
+      - alert: MoldauNodeDemoted
+        expr: >-
+          max by (cluster, node, cause) (moldau_node_demoted{cause!="manual"}
+          * on (instance) group_left (cluster) moldau_node_info) > 0
+        labels: {severity: warning}
+        annotations:
+          runbook: docs/operations/runbook.md#moldaunodedemoted
+          summary: >-
+            Node {{ $labels.node }} is demoted ({{ $labels.cause }}): run 'moldau cluster demote' for the measurement,
+            and repair its machine
+          description: >-
+            Other brokers lead its partitions, which have one in-sync replica less until the node has recovered.
+      - alert: MoldauSymptomPersists
+        expr: >-
+          moldau_symptom_age_seconds * on (instance) group_left (cluster) moldau_node_info > 60
+          unless on (cluster, node) moldau_node_demoted * on (instance) group_left (cluster) moldau_node_info
+        labels: {severity: warning}
+        annotations:
+          runbook: docs/operations/runbook.md#moldausymptompersists
+          summary: >-
+            {{ $labels.instance }} sees a fault of node {{ $labels.node }} ({{ $labels.cause }}): run 'moldau cluster
+            health' to see why it is not demoted
+          description: >-
+            A disk hangs, a link is broken or a broker is slow, and writes with acks=all may be waiting for it.
       - alert: MoldauBalancerStalled
         expr: moldau_balancer_stalls > 0
         for: 15m

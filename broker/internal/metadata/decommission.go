@@ -43,10 +43,7 @@ func RemoveDecommissionRecord(id kafka.NodeID) *ConfigRecord {
 
 // IsDecommissioning reports whether the decommission of a node is in progress or complete. Such a node must not receive
 // new replicas or become a voter.
-func (im *Image) IsDecommissioning(id kafka.NodeID) bool {
-	marks := im.Config(markResource)
-	return len(marks) > 0 && marks[decommissionMarks.name(id)] != ""
-}
+func (im *Image) IsDecommissioning(id kafka.NodeID) bool { return decommissionMarks.has(im, id) }
 
 // AcceptsReplicas reports whether new replicas may be placed on a broker. That requires an uncordoned log directory,
 // and that the broker is not being decommissioned.

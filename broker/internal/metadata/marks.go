@@ -22,6 +22,8 @@ const (
 	ambiguousProducersMark = "moldau.ambiguous.producer.ids"
 	decommissionMarks      = nodeMarks("moldau.decommission.")
 	awaitShareMarks        = nodeMarks("moldau.balancer.awaits.share.")
+	demotionMarks          = nodeMarks("moldau.demotion.")
+	probationMarks         = nodeMarks("moldau.probation.")
 )
 
 // IsMark reports whether the record stores or deletes a mark, such as a decommission or the state of a restore.
@@ -78,6 +80,12 @@ func markToDocument(r ConfigRecord) ConfigRecord {
 type nodeMarks string
 
 func (m nodeMarks) name(id kafka.NodeID) string { return string(m) + strconv.Itoa(int(id)) }
+
+// has reports whether a node has the mark.
+func (m nodeMarks) has(im *Image, id kafka.NodeID) bool {
+	marks := im.Config(markResource)
+	return len(marks) > 0 && marks[m.name(id)] != ""
+}
 
 // nodes returns the sorted IDs of the nodes that have the mark.
 func (m nodeMarks) nodes(im *Image) []kafka.NodeID {

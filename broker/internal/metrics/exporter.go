@@ -75,6 +75,7 @@ type Sources struct {
 	// Quorum is the source of the controller metrics. It is nil on a node without the controller role.
 	Quorum   *quorum.Quorum
 	Liveness *liveness.Monitor
+	Sampler  *liveness.Sampler
 	StopGate *restart.Gate
 	CatchUp  *restart.CatchUp
 	Loading  *storage.LoadProgress
@@ -266,6 +267,9 @@ func (x *Exporter) Write(ctx context.Context, w io.Writer) error {
 	}
 	if s.Quorum != nil {
 		x.writeController(e, s.Quorum)
+	}
+	if s.Sampler != nil {
+		writeSymptoms(e, s.Sampler.Symptoms())
 	}
 	if s.Liveness != nil {
 		e.writeSingle(frozenBrokers, float64(s.Liveness.Fenced()))

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"os"
 	"strconv"
-	"syscall"
 	"time"
 
 	"moldau.dev/moldau/internal/base/cpus"
@@ -37,7 +36,7 @@ var ioMetrics = map[string]id{
 
 // writeLoad writes the CPU and disk I/O metrics.
 func (x *Exporter) writeLoad(e *exposition) {
-	idle := x.load.idleFraction(x.options.Now(), cpuTime())
+	idle := x.load.idleFraction(x.options.Now(), cpus.Used())
 	e.writeSingle(requestHandlerIdle, idle)
 	e.writeSingle(networkProcessorIdle, idle)
 	file, err := vfs.Default.OpenFile("/proc/self/io", os.O_RDONLY, 0)
@@ -54,13 +53,4 @@ func (x *Exporter) writeLoad(e *exposition) {
 			e.writeSingle(which, float64(n))
 		}
 	}
-}
-
-// cpuTime returns the total user and system CPU time of the process.
-func cpuTime() time.Duration {
-	var u syscall.Rusage
-	if syscall.Getrusage(syscall.RUSAGE_SELF, &u) != nil {
-		return 0
-	}
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }

@@ -136,6 +136,7 @@ func (x *Exporter) writeController(e *exposition, q *quorum.Quorum) {
 	e.writeSingle(activeBrokerCount, float64(x.cluster.active))
 	e.writeSingle(fencedBrokerCount, float64(x.cluster.fenced))
 	writeDecommissions(e, image)
+	writeDemotions(e, image)
 	e.writeSingle(globalTopicCount, float64(image.NumTopics()))
 	e.writeSingle(globalPartitionCount, float64(image.NumPartitions()))
 	e.writeSingle(offlinePartitionsCount, float64(x.cluster.offline))

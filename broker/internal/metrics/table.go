@@ -313,6 +313,8 @@ const (
 	activeBrokerCount
 	fencedBrokerCount
 	decommissionReplicasLeft
+	nodeDemoted
+	nodeSymptomSeconds
 	globalTopicCount
 	globalPartitionCount
 	offlinePartitionsCount
@@ -617,6 +619,18 @@ var metrics = [numMetrics]metric{
 		[]string{"node"},
 		gauge,
 		"Replicas that remain on a node whose decommission is in progress. The series ends with the decommission.",
+	},
+	nodeDemoted: {
+		"moldau_node_demoted",
+		[]string{"node", "cause"},
+		gauge,
+		"1 for each node that is demoted. The series ends with the demotion.",
+	},
+	nodeSymptomSeconds: {
+		"moldau_symptom_age_seconds",
+		[]string{"node", "cause", "subject"},
+		gauge,
+		"Age of each symptom that this node sees in itself or in another node. The subject is a directory or a listener.",
 	},
 	consumerLag: {
 		"kafka.server:type=FetcherLagMetrics,name=ConsumerLag,clientId=*,topic=*,partition=*", nil, gauge,

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"net/netip"
 	"sync"
@@ -14,6 +15,7 @@ import (
 	"moldau.dev/moldau/internal/base/admission"
 	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/base/backoff"
+	"moldau.dev/moldau/internal/base/sorts"
 )
 
 const (
@@ -92,6 +94,8 @@ type Server struct {
 	sweeping    bool
 	listeners   map[net.Listener]struct{}
 	conns       map[*Conn]struct{}
+	// accepting holds the names of the listeners that are waiting for a connection, and not for a limit.
+	accepting map[string]struct{}
 }
 
 // New returns a server. The server starts no goroutine until Serve is called.
@@ -103,6 +107,7 @@ func New(o Options) *Server {
 		sweeperWake: make(chan struct{}, 1),
 		listeners:   make(map[net.Listener]struct{}),
 		conns:       make(map[*Conn]struct{}),
+		accepting:   make(map[string]struct{}),
 	}
 	atomicptr.Store(&s.limits, &o.Limits)
 	s.quotas.init(o.Limits, s.wakeSweeper)
@@ -160,7 +165,7 @@ func (s *Server) ServeUntil(ctx context.Context, l net.Listener, name string, tl
 	})()
 	var retries backoff.Counter
 	for {
-		conn, err := l.Accept()
+		conn, err := s.accept(l, name)
 		if err != nil {
 			if s.isDraining() || ctx.Err() != nil {
 				return ErrServerClosed
@@ -175,6 +180,32 @@ func (s *Server) ServeUntil(ctx context.Context, l net.Listener, name string, tl
 		retries.Reset()
 		s.admit(ctx, conn, name, tls)
 	}
+}
+
+func (s *Server) accept(l net.Listener, name string) (net.Conn, error) {
+	s.mu.Lock()
+	s.accepting[name] = struct{}{}
+	s.mu.Unlock()
+	conn, err := l.Accept()
+	s.mu.Lock()
+	delete(s.accepting, name)
+	s.mu.Unlock()
+	return conn, err
+}
+
+// SilentListeners returns the sorted names of the listeners that would accept a connection now, and on whose connections
+// no bytes have been sent or received for the duration d.
+func (s *Server) SilentListeners(d time.Duration) []string {
+	s.mu.Lock()
+	silent := maps.Clone(s.accepting)
+	s.mu.Unlock()
+	since := int64(time.Since(s.started) - d)
+	for _, c := range s.openConns() {
+		if c.lastActivity.Load() > since {
+			delete(silent, c.Listener)
+		}
+	}
+	return sorts.SortedKeys(silent)
 }
 
 // CloseConnections closes the connections of a listener that is no longer served. The requests in flight still get

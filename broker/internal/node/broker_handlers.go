@@ -80,7 +80,8 @@ func (b *brokerServer) serve(ctx context.Context) error {
 	b.enableRouting(&handlers)
 
 	server := s.startServer(api.Broker, handlers, b.meta.quotas, func(next network.Handler) network.Handler {
-		next = staleMetadataGate{isStale: b.lifecycle.HasStaleMetadata, next: next}
+		isStale := func() bool { return b.lifecycle.HasStaleMetadata() || b.lifecycle.MissesDemotion() }
+		next = staleMetadataGate{isStale: isStale, next: next}
 		if b.restoring.Load() {
 			next = b.newRestoreGate(next)
 		}

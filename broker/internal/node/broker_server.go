@@ -153,8 +153,10 @@ func (b *brokerServer) register(ctx context.Context) error {
 		HeartbeatInterval:   c.BrokerHeartbeatInterval,
 		SessionTimeout:      c.BrokerSessionTimeout,
 		RegistrationTimeout: s.registrationTimeout(),
-		OwnFeatures:         []metadata.Feature{{Name: extension.DelayFeature, Max: 1}},
-		Logger:              s.logger,
+		OwnFeatures: []metadata.Feature{
+			{Name: extension.DelayFeature, Max: 1}, {Name: extension.DemotionFeature, Max: 1},
+		},
+		Logger: s.logger,
 	}
 	if c.Rack != "" {
 		options.Rack = &c.Rack
@@ -186,7 +188,7 @@ func (b *brokerServer) openLogs(ctx context.Context) (err error) {
 	s.metrics.Attach(func(m *metrics.Sources) { m.Loading = &s.loadProgress })
 	b.logs, err = storage.Open(ctx, storage.Options{
 		Loading:                &s.loadProgress,
-		FS:                     s.cfg.hooks.FS,
+		FS:                     s.disks,
 		Dirs:                   c.LogDirs,
 		Locked:                 true,
 		ConfigFor:              s.settings.Topic,

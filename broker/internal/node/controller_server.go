@@ -95,7 +95,7 @@ func (c *controllerServer) openQuorum() (err error) {
 	transport := c.newRaftChannel(endpoints)
 	s.tasks.OnClose(transport.Close)
 	c.quorum, err = quorum.Open(quorum.Options{
-		FS:          s.cfg.hooks.FS,
+		FS:          s.disks,
 		Dir:         b.MetadataDir,
 		NodeID:      b.NodeID,
 		DirectoryID: s.dirs.MetadataDirID(),
@@ -211,11 +211,10 @@ func (c *controllerServer) serve(m *metadataLayer) {
 	handlers.Cluster.ControllerState = c.member.State
 	handlers.Cluster.Calls = []rpc.Handler{cluster.ControllerReportCall(m.newNodeReports())}
 	c.shared.startServer(api.Controller, handlers, m.quotas, nil)
-	if m.monitor != nil {
-		c.shared.metrics.Attach(func(sources *metrics.Sources) { sources.Liveness = m.monitor })
-		// Start the monitor after the server, so that it stops first and the server need not wait for the polls.
-		c.shared.tasks.Go("liveness monitor", m.monitor.Run)
-	}
+	c.shared.metrics.Attach(func(sources *metrics.Sources) { sources.Liveness = m.monitor })
+	// Start the monitor after the server, so that it stops first and the server need not wait for the polls.
+	c.shared.tasks.Go("liveness monitor", m.monitor.Run)
+	c.shared.tasks.Go("diagnosis of symptoms", m.monitor.RunDiagnoses)
 }
 
 // register registers this controller with the active controller in the background (KIP-919).

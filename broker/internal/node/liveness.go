@@ -1,11 +1,17 @@
 package node
 
 import (
+	"context"
+	"slices"
 	"time"
 
+	"moldau.dev/moldau/broker/internal/api"
 	"moldau.dev/moldau/broker/internal/kraft/liveness"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/metrics"
 	"moldau.dev/moldau/broker/internal/network/peer"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/operations"
 )
 
 // failureDetectionTimeout returns moldau.failure.detection.timeout.ms. It returns 0, which disables the detection of
@@ -18,21 +24,61 @@ func (s *sharedServer) failureDetectionTimeout() time.Duration {
 	return static.Broker.FailureDetectionTimeout
 }
 
-// startPoller lets the controllers probe this node, so that they notice quickly if it freezes. It runs late in the
-// startup, because it needs the broker epoch. Until then, only the session timeout applies.
-func (n *Node) startPoller() {
+// startLiveness makes this node look for symptoms, report them to the controllers, and respond to their probes. It runs
+// late in the startup, because it needs the broker epoch. Until then, only the session timeout applies.
+func (n *Node) startLiveness() *liveness.Sampler {
 	s, m := n.shared, n.meta
-	if s.failureDetectionTimeout() == 0 {
-		return
+	sampling := liveness.SamplerOptions{
+		NodeID:          s.nodeID(),
+		Disks:           s.disks,
+		Image:           m.metadata.Image,
+		SilentListeners: func(time.Duration) []string { return nil },
+		Dial:            s.cfg.Dial,
+		Logger:          s.logger,
 	}
-	self := func() peer.Process {
-		if n.broker == nil {
-			return peer.Process{Node: s.nodeID(), BrokerEpoch: peer.NoBrokerEpoch}
+	polling := liveness.PollerOptions{
+		Self:      func() peer.Process { return peer.Process{Node: s.nodeID(), BrokerEpoch: peer.NoBrokerEpoch} },
+		Peers:     s.controllerPeers(m.role.controllerAddress),
+		Monitor:   m.monitor,
+		OnDemoted: func(kafka.Offset) {},
+	}
+	if b := n.broker; b != nil {
+		s.mu.Lock()
+		sampling.SilentListeners = s.servers[api.Broker].SilentListeners
+		s.mu.Unlock()
+		sampling.Followers = b.replicas.SampleFollowers
+		polling.OnDemoted = b.lifecycle.ExpectDemotion
+		if s.failureDetectionTimeout() > 0 {
+			polling.Self = func() peer.Process {
+				return peer.Process{Node: s.nodeID(), BrokerEpoch: b.lifecycle.BrokerEpoch()}
+			}
 		}
-		return peer.Process{Node: s.nodeID(), BrokerEpoch: n.broker.lifecycle.BrokerEpoch()}
 	}
-	poller := liveness.NewPoller(self, s.controllerPeers(m.role.controllerAddress), m.monitor)
+	sampler := liveness.NewSampler(sampling)
+	polling.Sampler = sampler
+	if m.monitor != nil {
+		m.monitor.SetSampler(sampler)
+	}
+	poller := liveness.NewPoller(polling)
 	s.tasks.OnClose(poller.Close)
+	s.tasks.Go("sampling of symptoms", func(ctx context.Context) error {
+		sampler.Run(ctx, poller.NotifySymptoms)
+		return nil
+	})
+	s.metrics.Attach(func(sources *metrics.Sources) { sources.Sampler = sampler })
 	m.metadata.Subscribe(func(*metadata.Delta, *metadata.Image) { poller.Follow(m.role.raft.Voters()) })
 	poller.Follow(m.role.raft.Voters())
+	return sampler
+}
+
+// demotesSickBroker reports whether a metadata change demotes a node other than self for a fault. Its clients may be
+// waiting for responses that never come.
+func demotesSickBroker(self kafka.NodeID, delta *metadata.Delta, image *metadata.Image) bool {
+	return slices.ContainsFunc(image.DemotedNodes(), func(id kafka.NodeID) bool {
+		if id == self || delta.Base().IsDemoted(id) || image.Broker(id) == nil {
+			return false
+		}
+		d, _ := image.Demotion(id)
+		return d.Cause != operations.CauseManual
+	})
 }

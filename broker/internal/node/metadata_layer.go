@@ -60,7 +60,7 @@ type metadataLayer struct {
 	telemetry       *clientmetrics.Manager
 	publisher       *metadataPublisher
 	failureDetector *membership.FailureDetector
-	// monitor detects frozen brokers. It is nil if the node is only a broker, or if that detection is disabled.
+	// monitor detects frozen and sick nodes. It is nil if the node is only a broker.
 	monitor *liveness.Monitor
 	// controller sends requests to the active controller, which may be in this node.
 	controller channel.Controller
@@ -185,7 +185,8 @@ func (m *metadataLayer) startFailureDetector() {
 	s := m.shared
 	m.failureDetector = membership.NewFailureDetector(s.static.Broker, m.role.quorum, s.cfg.Dial)
 	s.tasks.OnClose(m.failureDetector.Watcher.Close)
-	if timeout := s.failureDetectionTimeout(); timeout > 0 && m.role.quorum != nil {
+	if m.role.quorum != nil {
+		timeout := s.failureDetectionTimeout()
 		m.monitor = liveness.NewMonitor(s.nodeID(), timeout, m.role.quorum, m.failureDetector.Inbound, s.logger)
 	}
 	m.failureDetector.Follow(m.metadata.Image())

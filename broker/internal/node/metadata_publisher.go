@@ -110,7 +110,8 @@ func (f *metadataPublisher) applyLocked(
 	b.followMirrors(delta, image)
 	b.delays.Follow(delta, image)
 	b.lifecycle.Follow(image)
-	if b.meta.failureDetector.FencesFrozenLeader(delta, image, b.isDiskless) {
-		b.refresher.Begin(f.shared.nodeID(), image)
+	self := f.shared.nodeID()
+	if b.meta.failureDetector.FencesFrozenLeader(delta, image, b.isDiskless) || demotesSickBroker(self, delta, image) {
+		b.refresher.Begin(self, image)
 	}
 }

@@ -82,7 +82,9 @@ func (n *Node) start(ctx context.Context) (err error) {
 		components.Lifecycle = n.broker.lifecycle
 		components.Logs = n.broker.logs
 	}
-	n.startPoller()
+	components.Symptoms = n.startLiveness().Symptoms
+	components.NodeID = s.nodeID()
+	components.Image = m.metadata.Image
 	components.CatchUpError = n.enableSafeRestart().Check
 	components.IsDecommissioned = func() bool {
 		d := m.metadata.Image().Decommission(s.nodeID())

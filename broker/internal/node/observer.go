@@ -40,7 +40,7 @@ func (s *sharedServer) observerOptions() observer.Options {
 	b := s.static.Broker
 	listener := b.ControllerListenerNames[0]
 	return observer.Options{
-		FS:                 s.cfg.hooks.FS,
+		FS:                 s.disks,
 		Dir:                b.MetadataDir,
 		NodeID:             b.NodeID,
 		DirectoryID:        s.dirs.MetadataDirID(),

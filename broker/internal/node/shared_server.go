@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker/internal/api"
+	"moldau.dev/moldau/broker/internal/base/diskwatch"
 	"moldau.dev/moldau/broker/internal/base/loggers"
 	"moldau.dev/moldau/broker/internal/base/supervisor"
 	"moldau.dev/moldau/broker/internal/coordinator/share"
@@ -49,8 +50,10 @@ type sharedServer struct {
 	loggers *loggers.Tree
 
 	// The fields below are set by newSharedServer.
-	tasks     *supervisor.Supervisor
-	settings  *settings.Settings
+	tasks    *supervisor.Supervisor
+	settings *settings.Settings
+	// disks is the file system for the partition logs and the metadata log. It notices a disk that hangs.
+	disks     *diskwatch.FS
 	fileLimit settings.FileLimit
 	metrics   *metrics.Exporter
 	health    *health.Monitor
@@ -111,6 +114,11 @@ func newSharedServer(cfg *resolvedConfig) *sharedServer {
 		fileLimit: settings.ProcessFileLimit(),
 		servers:   map[api.Listener]*network.Server{},
 	}
+	dirs := []string{b.MetadataDir}
+	if b.IsBroker {
+		dirs = append(dirs, b.LogDirs...)
+	}
+	s.disks = diskwatch.New(cfg.hooks.FS, dirs)
 	s.background = newBackgroundWork(s.settings.Broker)
 	s.metrics = metrics.New(metrics.Options{
 		NodeID: b.NodeID,

@@ -11,6 +11,8 @@ const (
 	isrCheck periodicCheck = iota
 	// transactionCheck looks for open transactions (Manager.OpenTransactions).
 	transactionCheck
+	// progressCheck looks for followers that keep records from being committed (Manager.SampleFollowers).
+	progressCheck
 
 	numChecks
 	allChecks = 1<<numChecks - 1

@@ -37,6 +37,8 @@ type FetchParams struct {
 	// LeaderOnly rejects the fetch unless this node is the leader. It is set for followers, and for consumers that do
 	// not support follower fetching (before version 11).
 	LeaderOnly bool
+	// IsForbidden is set if the sender claims to be a broker without the permission. It then affects no measurement.
+	IsForbidden bool
 	// ForRepair is set if another broker copies records to repair its replica. It gets verified batches, and
 	// CORRUPT_MESSAGE for any that are damaged here too.
 	ForRepair bool
@@ -212,6 +214,7 @@ func (m *Manager) Fetch(f *Fetch) bool {
 	f.markIdlePartitions()
 	f.recordFollowerFetch()
 	if respond || !f.canWait() {
+		f.recordResponse()
 		return true
 	}
 	f.Release()
@@ -345,6 +348,7 @@ func (f *Fetch) expire() {
 func (f *Fetch) complete() {
 	f.lookupReplicas()
 	f.readPartitions()
+	f.recordResponse()
 	f.Done()
 }
 
@@ -546,7 +550,7 @@ func (r *Replica) preferredReadReplica(rack string, offset kafka.Offset) (kafka.
 	image := r.manager.Image()
 	inRack := func(id kafka.NodeID) bool {
 		b := image.Broker(id)
-		return b != nil && !b.Fenced && b.Rack != nil && *b.Rack == rack
+		return b != nil && !b.Fenced && b.Rack != nil && *b.Rack == rack && !image.IsDemoted(id)
 	}
 	if inRack(r.manager.options.NodeID) {
 		return kafka.NoNode, false
@@ -638,6 +642,7 @@ func (f *Fetch) recordFollowerFetch() {
 		return
 	}
 	now := f.manager.now()
+	f.recordRequest(now)
 	for i, r := range f.replicas {
 		if r != nil && f.Results[i].Err == nil && !f.Results[i].Diverging {
 			r.onFollowerFetch(&f.FetchParams, &f.Partitions[i], &f.Results[i], now)

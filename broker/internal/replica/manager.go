@@ -78,6 +78,8 @@ type Manager struct {
 	creations fetchsession.Watchers
 
 	failedISRUpdates atomic.Int64
+	// followers maps the kafka.NodeID of each broker that has fetched from this one to its *followerProgress.
+	followers sync.Map
 
 	assignments *dirAssignments
 	offline     *offlinePartitions
@@ -170,7 +172,8 @@ func (m *Manager) Replicas() []*Replica {
 	return all
 }
 
-// isEligible reports whether the controller would accept the node into the ISR.
+// isEligible reports whether the controller would accept the node into the ISR. A demoted node is eligible only
+// while the ISR is below its minimum. The caller must hold r.mu.
 //
 // Differs from Kafka: a replica whose log directory is offline is not expected to join the ISR. In Kafka, the leader
 // delays every record for such a replica until replica.lag.time.max.ms has passed.
@@ -183,6 +186,9 @@ func (r *Replica) isEligible(id kafka.NodeID, epoch kafka.BrokerEpoch) bool {
 	}
 	p := image.Partition(r.TopicPartition())
 	if p == nil {
+		return false
+	}
+	if image.IsDemoted(id) && r.core.HasEnoughReplicas(r.Log().Config().MinInSyncReplicas) {
 		return false
 	}
 	dir, ok := p.Directory(id)

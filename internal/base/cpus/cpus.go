@@ -1,4 +1,4 @@
-// Package cpus tells how many CPUs the process may use.
+// Package cpus tells how many CPUs the process may use, and how much CPU time it has used.
 package cpus
 
 import "runtime"

@@ -26,7 +26,8 @@ directories.`,
 	cmd.AddCommand(
 		t.newClusterStatus(), t.newClusterHealth(), t.newClusterDescribe(), t.newClusterNodes(), t.newClusterFeatures(),
 		t.newClusterAPIVersions(), t.newClusterLogDirs(), t.newClusterBalancer(),
-		t.newClusterMayStop(), t.newClusterDecommission(), t.newClusterUnregister(), t.newClusterCheckMigration(),
+		t.newClusterMayStop(), t.newClusterDemote(), t.newClusterDecommission(), t.newClusterUnregister(),
+		t.newClusterCheckMigration(),
 	)
 	return cmd
 }

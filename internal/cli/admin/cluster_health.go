@@ -26,12 +26,12 @@ func (t *commandGroup) newClusterHealth() *cobra.Command {
 		Use:   "health",
 		Short: "Check whether the cluster is healthy, and exit with 1 if not",
 		Long: `Check whether the cluster is healthy: a controller is active and in contact with the other
-controllers, every broker is unfenced, responds and has current metadata, every partition
-has a working leader and all replicas in sync, and no disk is full. Replicas that a move
-is still copying do not count. The exit code is 1 if the cluster is unhealthy or
-unreachable. Otherwise it is 4 if the health is unknown, because a part of the check has
-failed or you lack Describe on the cluster or on a topic. 'moldau cluster status' shows
-details.
+controllers, every broker is unfenced, responds and has current metadata, no node is
+demoted or has symptoms, every partition has a working leader and all replicas in sync,
+and no disk is full. Replicas that a move is still copying do not count. The exit code
+is 1 if the cluster is unhealthy or unreachable. Otherwise it is 4 if the health is
+unknown, because a part of the check has failed or you lack Describe on the cluster or
+on a topic. 'moldau cluster status' shows details.
 
 With --wait the check is repeated until it finds no problem. Use this in scripts that
 start a cluster.`,
@@ -178,6 +178,12 @@ func healthFacts(env *cmdline.Env, h *admin.ClusterHealth) *cmdline.Facts {
 	if len(h.Unreachable)+len(h.Stale) > 0 {
 		facts.Add("Unreachable", env.Bad(joinIDs(h.Unreachable)))
 		facts.Add("Stale metadata", env.Bad(joinIDs(h.Stale)))
+	}
+	for _, d := range h.Demoted {
+		facts.Add("Demoted", env.Bad(fmt.Sprintf("node %d: %s", d.NodeID, d.Detail)))
+	}
+	for _, symptom := range h.Symptoms {
+		facts.Add("Symptom", env.Warn(symptom))
 	}
 	facts.Add("Silent controllers", env.Bad(joinIDs(h.UnresponsiveVoters)))
 	facts.Add("Offline", env.Bad(abbreviateList(h.Offline)))

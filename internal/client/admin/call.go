@@ -19,7 +19,7 @@ func call[Args, Result any](
 		return result, client.ExplainError(rejection.Code, rejection.Message)
 	}
 	if errors.Is(err, rpc.ErrUnsupported) {
-		return result, withHint(err, "it needs controllers that run Moldau 0.2 or later")
+		return result, withHint(err, "it needs controllers that run this version of Moldau")
 	}
 	return result, err
 }

@@ -11,6 +11,7 @@ import (
 
 	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/operations"
 )
 
 // Node describes a broker or a controller.
@@ -148,6 +149,9 @@ type overview struct {
 	Moves map[replicaKey]pendingMove
 	// FencedErr and QuorumErr are the errors that have prevented reading the fenced brokers and the quorum.
 	FencedErr, QuorumErr error
+	// Demotions is read only for the health check. DemotionsErr is the error that has prevented that.
+	Demotions    operations.DemotionStatus
+	DemotionsErr error
 	// Unsupported holds those of the optional APIs that a broker does not support.
 	Unsupported map[kmsg.Key]bool
 }

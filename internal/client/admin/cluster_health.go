@@ -15,6 +15,8 @@ import (
 	"moldau.dev/moldau/internal/base/human"
 	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/base/verdict"
+	"moldau.dev/moldau/internal/kafka/extension/operations"
+	"moldau.dev/moldau/internal/kafka/extension/rpc"
 )
 
 // ClusterStatus combines the health, quorum and nodes of a cluster. Quorum is nil if the cluster does not report it.
@@ -68,6 +70,9 @@ type ClusterHealth struct {
 	Stale       []int32 `json:"staleBrokers"`
 	// UnresponsiveVoters lists the controllers that have not recently fetched from the active controller.
 	UnresponsiveVoters []int32 `json:"unresponsiveVoters"`
+	// Demoted lists the demoted nodes. Symptoms describes the faults that nodes see and that have led to no demotion.
+	Demoted  []operations.Demotion `json:"demotedNodes"`
+	Symptoms []string              `json:"symptoms"`
 	// Offline lists the partitions that have no leader, or whose leader's log is offline or being recovered.
 	Offline         []string `json:"offline"`
 	UnderReplicated []string `json:"underReplicated"`
@@ -136,6 +141,8 @@ func (h *ClusterHealth) Err() error {
 	} else if len(h.FullLogDirs) > 0 {
 		hint = "a broker with a full disk still serves reads, and accepts writes again as soon as there is space: " +
 			"delete topics or records,\n" + "lower retention.ms or retention.bytes, or enlarge the disk"
+	} else if len(h.Demoted)+len(h.Symptoms) > 0 {
+		hint = "'moldau cluster demote' shows the details; see docs/operations/sick-brokers.md"
 	} else if len(h.Stale) > 0 {
 		hint = fmt.Sprintf("check the log of broker %s and its connection to the controllers", joinIDs(h.Stale))
 	}
@@ -168,6 +175,12 @@ func (h *ClusterHealth) faults() []string {
 	}
 	if len(h.UnresponsiveVoters) > 0 {
 		wrong = append(wrong, human.Count(len(h.UnresponsiveVoters), "controller")+" silent")
+	}
+	for _, d := range h.Demoted {
+		wrong = append(wrong, fmt.Sprintf("node %d is demoted (%s)", d.NodeID, d.Detail))
+	}
+	if len(h.Symptoms) > 0 {
+		wrong = append(wrong, fmt.Sprintf("%s (%s)", human.Count(len(h.Symptoms), "symptom"), h.Symptoms[0]))
 	}
 	if len(h.Offline) > 0 {
 		wrong = append(wrong, human.Count(len(h.Offline), "partition")+" offline")
@@ -209,9 +222,22 @@ func (cl *Client) readHealth(ctx context.Context, o *overview, disks func() disk
 			}
 		}
 	}
+	cl.readDemotions(ctx, o)
 	h := o.evaluateHealth(disks(), cl.opts.Now())
 	cl.readAwaitedReplicas(ctx, h)
 	return h
+}
+
+// readDemotions sets o.Demotions and o.DemotionsErr, if there is an active controller that can demote nodes.
+func (cl *Client) readDemotions(ctx context.Context, o *overview) {
+	if o.Quorum == nil || o.Quorum.LeaderID < 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, electionTime)
+	defer cancel()
+	if o.Demotions, o.DemotionsErr = cl.Demotions(ctx); errors.Is(o.DemotionsErr, rpc.ErrUnsupported) {
+		o.DemotionsErr = nil
+	}
 }
 
 // pendingMove describes a reassignment in progress.
@@ -277,6 +303,8 @@ func (o *overview) evaluateHealth(d diskStatus, now time.Time) *ClusterHealth {
 		UnderReplicated:    []string{},
 		UnderMinISR:        []string{},
 		FullLogDirs:        nonNil(d.full),
+		Demoted:            nonNil(o.Demotions.Demotions),
+		Symptoms:           nonNil(o.Demotions.Symptoms),
 		moves:              o.Moves,
 	}
 	o.evaluateNodes(h)
@@ -358,6 +386,7 @@ func (o *overview) evaluateGaps(h *ClusterHealth, d diskStatus) {
 	h.Restricted = d.hasHiddenTopics
 	add(kmsg.DescribeCluster, "the fenced brokers", o.FencedErr)
 	add(kmsg.DescribeQuorum, "the quorum", o.QuorumErr)
+	add(kmsg.ListPartitionReassignments, "the demoted nodes", o.DemotionsErr)
 	if failed := sorts.SortedKeys(d.errs); len(failed) > 0 {
 		what := fmt.Sprint("the disks of broker ", failed[0])
 		if len(failed) > 1 {

@@ -205,6 +205,7 @@ type KRaftSettings struct {
 	BrokerHeartbeatInterval                   time.Duration // broker.heartbeat.interval.ms
 	BrokerSessionTimeout                      time.Duration // broker.session.timeout.ms
 	FailureDetectionTimeout                   time.Duration // moldau.failure.detection.timeout.ms
+	AutoDemotionEnable                        bool          // moldau.demotion.auto.enable
 	MetadataLogMaxRecordBytesBetweenSnapshots int64         // metadata.log.max.record.bytes.between.snapshots
 	MetadataLogMaxSnapshotInterval            time.Duration // metadata.log.max.snapshot.interval.ms
 	MetadataLogSegmentBytes                   int           // metadata.log.segment.bytes
@@ -226,6 +227,7 @@ func kraftSettings(v values) KRaftSettings {
 		BrokerHeartbeatInterval:                   v.duration("broker.heartbeat.interval.ms", time.Millisecond),
 		BrokerSessionTimeout:                      v.duration("broker.session.timeout.ms", time.Millisecond),
 		FailureDetectionTimeout:                   v.duration("moldau.failure.detection.timeout.ms", time.Millisecond),
+		AutoDemotionEnable:                        v.bool("moldau.demotion.auto.enable"),
 		MetadataLogMaxRecordBytesBetweenSnapshots: v.int64("metadata.log.max.record.bytes.between.snapshots"),
 		MetadataLogMaxSnapshotInterval: v.duration("metadata.log.max.snapshot.interval.ms",
 			time.Millisecond),

@@ -44,6 +44,12 @@ var moldauKeys = []Key{
 			"The default is 0 if broker.session.timeout.ms is set.",
 	},
 	{
+		Name: "moldau.demotion.auto.enable", Type: Boolean, Default: true, Importance: Medium, Dynamic: ClusterWide,
+		MoldauOnly: true,
+		Doc: "Whether the active controller demotes a node whose disk hangs, whose links are broken, or that has " +
+			"become very slow. If false, it only reports such nodes.",
+	},
+	{
 		Name: "moldau.sasl.jaas.file", Type: String, Importance: Low, MoldauOnly: true,
 		Doc: "A JAAS file with a KafkaServer section, used for mechanisms that have no sasl.jaas.config. " +
 			"It can also be set with -Djava.security.auth.login.config in KAFKA_OPTS.",

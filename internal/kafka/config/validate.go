@@ -389,10 +389,16 @@ func checkTakesEffect(static *Static, name string, perBroker bool) error {
 		return messageError(restartRequiredMessage, name)
 	case !known && strings.HasPrefix(name, "moldau."):
 		return messageError("%s is not a known configuration%s", name, suggestion(name))
-	case perBroker && strings.HasPrefix(name, "moldau.balancer.") && name != balancerThrottleKey:
+	case perBroker && isReadByController(name):
 		return messageError("%s applies to the whole cluster: set it as the default of all brokers", name)
 	}
 	return nil
+}
+
+// isReadByController reports whether only the active controller reads a key, so that it cannot differ between brokers.
+func isReadByController(name string) bool {
+	isBalancerKey := strings.HasPrefix(name, "moldau.balancer.") && name != balancerThrottleKey
+	return isBalancerKey || name == "moldau.demotion.auto.enable"
 }
 
 // ValidateBrokerDynamic validates each key and value of a dynamic configuration individually, which does not require

@@ -23,7 +23,7 @@ type Handlers struct {
 	Raft  *channel.RaftChannel
 	// Inbound tracks the connections on which other nodes send heartbeats, fetches and Raft messages.
 	Inbound *channel.Inbound
-	// Monitor holds the polls with which other nodes respond to probes. It is nil if probing is disabled.
+	// Monitor holds the polls with which other nodes respond to probes.
 	Monitor *liveness.Monitor
 	// Endpoint returns the endpoint of a controller for the named listener.
 	Endpoint func(node kafka.NodeID, listener string) (endpoint quorum.Endpoint, ok bool)
@@ -115,9 +115,6 @@ func (h *Handlers) BrokerHeartbeat(
 	ctx context.Context, rc *request.Context, req *kmsg.BrokerHeartbeatRequest,
 ) (resp *kmsg.BrokerHeartbeatResponse, err error) {
 	if liveness.IsPoll(req) {
-		if h.Monitor == nil {
-			return req.ResponseKind().(*kmsg.BrokerHeartbeatResponse), nil
-		}
 		rc.Wait(func() { resp, err = h.Monitor.Poll(ctx, rc.Conn, req) })
 		return resp, err
 	}

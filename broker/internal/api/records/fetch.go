@@ -257,6 +257,7 @@ func (f *fetchRequest) params() replica.FetchParams {
 	p := replica.FetchParams{
 		Replica:      max(f.replicaID(), kafka.NoNode),
 		ReplicaEpoch: -1,
+		IsForbidden:  f.forbidden,
 		LeaderOnly:   f.isFromReplica() || f.req.Version < fetchFromFollower,
 		MaxWait:      millis(f.req.MaxWaitMillis),
 		MinBytes:     min(int(f.req.MinBytes), maxBytes),

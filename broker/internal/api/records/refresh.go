@@ -34,8 +34,8 @@ const (
 	javaClient = "apache-kafka-java"
 )
 
-// Refresher prompts clients to refresh their metadata after a frozen broker has been fenced. The zero value is ready to
-// use, and it is safe for concurrent use.
+// Refresher prompts clients to refresh their metadata after a frozen broker has been fenced, or a sick one has been
+// demoted. The zero value is ready to use, and it is safe for concurrent use.
 //
 // The protocol cannot push metadata to a client, and a frozen broker sends no errors. The other brokers therefore cause
 // a harmless failure after which the client requests metadata. ADR 13 explains the choice for each client:
@@ -76,7 +76,7 @@ type failover struct {
 func (r *Refresher) Begin(self kafka.NodeID, image *metadata.Image) {
 	var survivors []kafka.NodeID
 	for b := range image.Brokers() {
-		if !b.Fenced {
+		if !b.Fenced && !image.IsDemoted(b.ID) {
 			survivors = append(survivors, b.ID)
 		}
 	}

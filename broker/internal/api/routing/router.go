@@ -96,7 +96,8 @@ func (v *View) Leader(topic string, p *metadata.Partition) kafka.NodeID {
 	for _, id := range p.Replicas {
 		b := v.image.Broker(id)
 		dir, _ := p.Directory(id)
-		if v.isNear(b) && b.IsActive() && b.HasOnlineDirectory(dir) && slices.Contains(p.ISR, id) {
+		canServe := v.isNear(b) && b.IsActive() && b.HasOnlineDirectory(dir) && slices.Contains(p.ISR, id)
+		if canServe && !v.image.IsDemoted(id) {
 			return id
 		}
 	}

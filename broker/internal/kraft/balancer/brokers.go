@@ -19,7 +19,7 @@ const graceTime = time.Minute
 // brokerState is what the balancer remembers about a broker.
 type brokerState struct {
 	// offlineSince is when this controller first saw the broker offline. unreadySince is when it first saw the broker
-	// offline, lagging or admitted to stop. They are zero if the broker is not in that condition.
+	// offline, lagging, demoted or admitted to stop. They are zero if the broker is not in that condition.
 	offlineSince, unreadySince time.Time
 	// supportsReports is true if the broker's last heartbeat showed that it can send load reports. heardFrom is false
 	// if this controller has not received a heartbeat yet.
@@ -134,13 +134,14 @@ func (b *Balancer) examine(now time.Time, id kafka.NodeID) broker {
 		}
 	}
 	track(&state.offlineSince, !online)
-	track(&state.unreadySince, !online || b.index.lagging[id] > 0 || id == b.stopping)
+	isDemoted := b.image.IsDemoted(id)
+	track(&state.unreadySince, !online || b.index.lagging[id] > 0 || id == b.stopping || isDemoted)
 
 	v := broker{id: id, rack: rackOf(registration), decommissioning: b.image.IsDecommissioning(id)}
 	absent := b.settings.ReplaceAfter >= 0 && hasLasted(state.offlineSince, now, b.settings.ReplaceAfter)
 	v.missing = absent && !v.decommissioning && b.index.replicas[id] > 0
 	v.eligible = registration != nil && registration.HasUncordonedDirectory() && !v.decommissioning && !absent &&
-		!hasLasted(state.unreadySince, now, graceTime)
+		!isDemoted && !hasLasted(state.unreadySince, now, graceTime)
 	for i := range state.disks {
 		state.disks[i].updateFull(b.settings.DiskMaxPercent)
 		if online && state.disks[i].full {
@@ -198,6 +199,8 @@ func (b *Balancer) disturbance(now time.Time) string {
 		case state.unreadySince.IsZero() || b.index.replicas[v.id] == 0:
 		case state.offlineSince.IsZero() && v.id == b.stopping:
 			return fmt.Sprintf("broker %d is restarting", v.id)
+		case state.offlineSince.IsZero() && b.image.IsDemoted(v.id):
+			return fmt.Sprintf("broker %d is demoted", v.id)
 		case state.offlineSince.IsZero():
 			return fmt.Sprintf("broker %d has %s out of sync", v.id, human.Count(b.index.lagging[v.id], "replica"))
 		case v.missing || v.decommissioning:

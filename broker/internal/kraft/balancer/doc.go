@@ -32,7 +32,8 @@
 // Invariants:
 //   - A move keeps the replication factor, and removes a replica only when its replacement is in sync.
 //   - The balancer never changes or cancels a reassignment that it did not start.
-//   - No move starts toward a broker that is offline, about to stop, lagging, cordoned, leaving or short of disk space.
+//   - No move starts toward a broker that is offline, about to stop, lagging, demoted, cordoned, leaving or short of
+//     disk space.
 //
 // Most tests run the balancer inside the controller, and are in package controller.
 //

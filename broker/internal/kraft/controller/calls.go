@@ -21,6 +21,8 @@ var callHandlers = []rpc.Handler{
 	handleCall(operations.CheckPassword, (*Core).CheckPassword),
 	handleCall(operations.AlterDecommissions, (*Core).AlterDecommissions),
 	handleCall(operations.DescribeDecommissions, (*Core).DescribeDecommissions),
+	handleCall(operations.AlterDemotion, (*Core).AlterDemotion),
+	handleCall(operations.DescribeDemotions, (*Core).DescribeDemotions),
 	handleCall(metadata.ChangeMirror, (*Core).changeMirror),
 	rpc.Handle(metadata.RestoreStep, func(_ context.Context, c *call, step rpc.Raw) (rpc.Raw, error) {
 		c.result = c.core.restore(step)

@@ -117,6 +117,7 @@ type Core struct {
 	stops             stopState
 	leadershipReturns map[kafka.NodeID]*leadershipReturn
 	decommissions     decommissionState
+	demotions         demotionState
 }
 
 // New returns a Core with empty metadata.
@@ -281,6 +282,7 @@ func (c *Core) Activate(now time.Time, bootstrap []metadata.Record) Result {
 	c.stops = newStopState(now)
 	c.resumeLeadershipReturns(now)
 	c.decommissions = decommissionState{nextStep: now}
+	c.demotions = demotionState{sickAt: map[kafka.NodeID]time.Time{}}
 	c.nextRebalance = now.Add(c.rebalanceInterval())
 	c.nextUncleanElection = now.Add(c.uncleanElectionInterval())
 

@@ -12,6 +12,7 @@ import (
 const (
 	minInSyncReplicas           = "min.insync.replicas"
 	uncleanLeaderElectionEnable = "unclean.leader.election.enable"
+	autoDemotionEnable          = "moldau.demotion.auto.enable"
 	cordonedLogDirs             = "cordoned.log.dirs"
 )
 

@@ -207,6 +207,9 @@ func (c *Core) nextControlState(
 		}
 		return stateFenced, stateFenced
 	case req.WantFence && !req.WantShutdown:
+		if c.image.IsDemoted(b.ID) && c.risksUncleanElection(b.ID) {
+			return stateUnfenced, stateUnfenced // A demotion must not cause an unclean election.
+		}
 		return stateUnfenced, stateFenced
 	case !req.WantShutdown:
 		return stateUnfenced, stateUnfenced

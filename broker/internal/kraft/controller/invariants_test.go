@@ -34,7 +34,7 @@ func (c *cluster) topic() string {
 
 // step sends one random broker or client request to the controller.
 func (c *cluster) step() {
-	switch rapid.IntRange(0, 15).Draw(c.rt, "step") {
+	switch rapid.IntRange(0, 16).Draw(c.rt, "step") {
 	case 0:
 		c.start()
 	case 1, 2, 3:
@@ -72,6 +72,8 @@ func (c *cluster) step() {
 		c.unregister()
 	case 15:
 		c.setConfig()
+	case 16:
+		c.alterDemotion(c.broker(), rapid.IntRange(0, 2).Draw(c.rt, "cancel") == 0)
 	}
 }
 

@@ -13,6 +13,8 @@ const (
 	leadershipReturnDelay = time.Second
 	// leadershipReturnBackoff multiplies the delay each time that a broker fails soon after it was unfenced.
 	leadershipReturnBackoff = 4
+	// gradualReturnPause is the pause before each batch of elections for a broker whose demotion has ended.
+	gradualReturnPause = 5 * time.Second
 )
 
 // leadershipReturn is the active controller's plan to move the leadership of partitions back to one broker. Unlike
@@ -22,6 +24,21 @@ type leadershipReturn struct {
 	delay      time.Duration
 	// due is the earliest time for the next batch of elections. It is zero when the broker has all its leaderships.
 	due time.Time
+	// batch limits the next batch of a gradual return, and doubles each time. It is 0 if the return is not gradual.
+	batch int
+}
+
+// scheduleGradualReturn must be called when the demotion of a broker ends. If the broker is still sick, it then fails
+// for a few partitions only.
+func (c *Core) scheduleGradualReturn(now time.Time, id kafka.NodeID) {
+	c.leadershipReturns[id] = &leadershipReturn{due: now.Add(gradualReturnPause), batch: 1}
+}
+
+// isReturningGradually reports whether the periodic rebalance must skip a broker. A return that is overdue by a whole
+// rebalance interval does not count, because one replica that never catches up would block it forever.
+func (c *Core) isReturningGradually(now time.Time, id kafka.NodeID) bool {
+	r := c.leadershipReturns[id]
+	return r != nil && r.batch > 0 && now.Before(r.due.Add(c.rebalanceInterval()))
 }
 
 // scheduleLeadershipReturn must be called when a broker is unfenced. A broker that was last unfenced less than
@@ -39,7 +56,9 @@ func (c *Core) scheduleLeadershipReturn(now time.Time, id kafka.NodeID) {
 func (c *Core) resumeLeadershipReturns(now time.Time) {
 	c.leadershipReturns = map[kafka.NodeID]*leadershipReturn{}
 	for b := range c.image.Brokers() {
-		if b.IsActive() {
+		if _, isOnProbation := c.image.Probation(b.ID); isOnProbation {
+			c.scheduleGradualReturn(now, b.ID)
+		} else if b.IsActive() {
 			c.leadershipReturns[b.ID] = &leadershipReturn{due: now.Add(leadershipReturnDelay)}
 		}
 	}
@@ -62,7 +81,11 @@ func (c *Core) returnLeadership(now time.Time) []metadata.Record {
 		}
 		records := c.electLeaders([]kafka.NodeID{b.ID}, func(topicPartition) bool { return true }, electPreferred)
 		r.due = time.Time{}
-		if len(records) == maxElectionsPerTick {
+		if r.batch > 0 && len(records) > r.batch {
+			records = records[:r.batch]
+			r.batch *= 2
+			r.due = now.Add(gradualReturnPause)
+		} else if len(records) == maxElectionsPerTick {
 			r.due = now.Add(leadershipReturnDelay)
 		}
 		if len(records) > 0 {

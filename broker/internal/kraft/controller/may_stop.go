@@ -179,6 +179,9 @@ func (c *Core) isBrokerCaughtUp(id kafka.NodeID) bool {
 	if !c.isActive(id) {
 		return false
 	}
+	if c.image.IsDemoted(id) {
+		return true // The leaders keep it out of the ISRs.
+	}
 	b := c.image.Broker(id)
 	for p := range c.search(id, roleOutOfSync) {
 		if p.IsLagging(b) {

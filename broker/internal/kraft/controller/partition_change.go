@@ -221,12 +221,10 @@ func (p *partitionChange) electLeader() (leader kafka.NodeID, unclean bool) {
 	if p.election == electPreferred && len(p.replicas) > 0 {
 		candidates = []kafka.NodeID{p.replicas[0], p.partition.Leader}
 	}
-	for _, replica := range slices.Concat(candidates, p.replicas) {
-		if p.isEligible(replica) {
-			return replica, false
-		}
+	if leader = p.firstEligible(slices.Concat(candidates, p.replicas)); leader != kafka.NoNode {
+		return leader, false
 	}
-	recovery, leader := p.newRecovery(), kafka.NoNode
+	recovery := p.newRecovery()
 	switch {
 	case p.lastResort != kafka.NoNode:
 		log := p.core.log.With("partition", partitionName(p.topic, p.id), "leader", p.lastResort)
@@ -251,6 +249,22 @@ func (p *partitionChange) electLeader() (leader kafka.NodeID, unclean bool) {
 		}
 	}
 	return leader, leader != kafka.NoNode
+}
+
+// firstEligible returns the first eligible candidate, or kafka.NoNode. It returns a demoted broker only if all eligible
+// candidates are demoted.
+func (p *partitionChange) firstEligible(candidates []kafka.NodeID) kafka.NodeID {
+	demoted := kafka.NoNode
+	for _, id := range candidates {
+		switch {
+		case !p.isEligible(id):
+		case !p.core.image.IsDemoted(id):
+			return id
+		case demoted == kafka.NoNode, id == p.partition.Leader:
+			demoted = id
+		}
+	}
+	return demoted
 }
 
 // isEligible reports whether the replica has all committed records and may lead.

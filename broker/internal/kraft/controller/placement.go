@@ -69,9 +69,17 @@ func (r *rack) next(round int) (kafka.NodeID, bool) {
 	return r.fenced.next(round)
 }
 
-// newPlacer returns a placer for the brokers that are not in controlled shutdown and accept new replicas.
+// newPlacer returns a placer for the brokers that are not in controlled shutdown and accept new replicas. It treats
+// a demoted broker like a fenced one, unless no other broker can lead.
 func newPlacer(random *rand.Rand, image *metadata.Image) *placer {
 	p := &placer{random: random}
+	canLead := func(b *metadata.Broker) bool { return b.IsActive() && image.AcceptsReplicas(b) }
+	hasPreferred := false
+	for b := range image.Brokers() {
+		if canLead(b) && !image.IsDemoted(b.ID) {
+			hasPreferred = true
+		}
+	}
 	for b := range image.Brokers() {
 		isShuttingDown := b.InControlledShutdown && !b.Fenced
 		if isShuttingDown || !image.AcceptsReplicas(b) {
@@ -79,7 +87,8 @@ func newPlacer(random *rand.Rand, image *metadata.Image) *placer {
 		}
 		r := p.rack(b.Rack)
 		p.total++
-		if b.Fenced {
+		isAvoided := hasPreferred && image.IsDemoted(b.ID)
+		if b.Fenced || isAvoided {
 			r.fenced.brokers = append(r.fenced.brokers, b.ID)
 		} else {
 			p.unfenced++

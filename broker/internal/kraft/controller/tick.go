@@ -34,6 +34,9 @@ func (c *Core) Tick(now time.Time) (result Result, next time.Time) {
 		return Result{Records: records}, now
 	}
 	c.logWaitingRecoveries(now)
+	if records := c.advanceDemotions(now); records != nil {
+		return Result{Records: records}, now
+	}
 	if records := c.startGrowingInternalTopics(); records != nil {
 		return Result{Records: records}, now
 	}
@@ -52,7 +55,7 @@ func (c *Core) Tick(now time.Time) (result Result, next time.Time) {
 	if !now.Before(c.nextRebalance) {
 		var records []metadata.Record
 		if c.options.Config.Broker.AutoLeaderRebalanceEnable {
-			records = c.balanceLeaders()
+			records = c.balanceLeaders(now)
 		}
 		if len(records) < maxElectionsPerTick {
 			c.nextRebalance = now.Add(c.rebalanceInterval())
@@ -96,8 +99,9 @@ func (c *Core) nextTick() time.Time {
 }
 
 // balanceLeaders moves the leadership of each partition to its preferred replica if that replica is in sync.
-func (c *Core) balanceLeaders() []metadata.Record {
-	return c.electLeaders(c.hosts(), func(topicPartition) bool { return true }, electPreferred)
+func (c *Core) balanceLeaders(now time.Time) []metadata.Record {
+	brokers := filter(c.hosts(), func(id kafka.NodeID) bool { return !c.isReturningGradually(now, id) })
+	return c.electLeaders(brokers, func(topicPartition) bool { return true }, electPreferred)
 }
 
 // electUncleanLeaders runs an unclean leader election for each leaderless partition whose topic allows it. The live

@@ -17,6 +17,7 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/loadreport"
 	"moldau.dev/moldau/broker/internal/kraft/logreport"
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/base/backoff"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
@@ -80,6 +81,8 @@ type Lifecycle struct {
 	incarnation kafka.UUID
 	epoch       atomic.Int64
 	stale       atomic.Bool
+	// awaited is the metadata that shows this broker's demotion, until the broker has applied it.
+	awaited atomicptr.Of[awaitedOffset]
 	// leaving is set from when the broker sees its own decommission until a heartbeat succeeds without one. It
 	// therefore outlasts a decommission that is canceled just after it has removed the registration.
 	leaving atomic.Bool
@@ -527,7 +530,7 @@ func (l *Lifecycle) heartbeat(ctx context.Context) (*kmsg.BrokerHeartbeatRespons
 	// offset that includes its decommission.
 	leaving := l.o.isDecommissioning(l.o.Metadata.Image())
 	l.mu.Lock()
-	req.WantFence = !l.ready || l.HasStaleMetadata()
+	req.WantFence = !l.ready || l.HasStaleMetadata() || l.MissesDemotion()
 	req.WantShutdown = l.shuttingDown
 	for _, dir := range l.offline {
 		req.OfflineLogDirs = append(req.OfflineLogDirs, dir)

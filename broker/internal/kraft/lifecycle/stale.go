@@ -2,11 +2,14 @@ package lifecycle
 
 import (
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/base/vfs"
+	"moldau.dev/moldau/internal/kafka"
 )
 
 // HasStaleMetadata reports whether this broker has been unable to apply new metadata for a whole session timeout. Such
@@ -16,6 +19,40 @@ import (
 // Differs from Kafka: a broker that cannot write its metadata log stops serving clients, and recovers when it can write
 // again. A Kafka broker exits.
 func (l *Lifecycle) HasStaleMetadata() bool { return l.stale.Load() }
+
+// demotionGrace is how long a demoted broker may take to apply the metadata that shows its demotion.
+const demotionGrace = time.Second
+
+type awaitedOffset struct {
+	offset   kafka.Offset
+	deadline time.Time
+	// isReported is set once the missed deadline has triggered a heartbeat.
+	isReported atomic.Bool
+}
+
+// ExpectDemotion records that the metadata at an offset shows this broker as demoted. It does not block.
+func (l *Lifecycle) ExpectDemotion(offset kafka.Offset) {
+	if a := atomicptr.Load(&l.awaited); a == nil || l.o.Metadata.PublishedOffset() >= a.offset {
+		atomicptr.Store(&l.awaited, &awaitedOffset{offset: offset, deadline: time.Now().Add(demotionGrace)})
+	} else if l.MissesDemotion() && !a.isReported.Swap(true) {
+		l.TriggerHeartbeat()
+	}
+}
+
+// MissesDemotion reports whether this broker is demoted, but cannot apply that metadata, for example because its disk
+// hangs. Like a broker with stale metadata, it then refuses clients and requests to be fenced. It would otherwise tell
+// the clients that it still leads its partitions.
+func (l *Lifecycle) MissesDemotion() bool {
+	a := atomicptr.Load(&l.awaited)
+	if a == nil {
+		return false
+	}
+	if l.o.Metadata.PublishedOffset() >= a.offset {
+		atomicptr.CompareAndSwap(&l.awaited, a, nil)
+		return false
+	}
+	return time.Now().After(a.deadline)
+}
 
 func (l *Lifecycle) checkMetadata() {
 	if l.o.StallError == nil {

@@ -17,6 +17,17 @@
 //   - If most brokers are silent at once, none is reported, because the fault is probably not theirs.
 //   - A broker that sends no polls, such as an Apache Kafka broker, is never reported. Its session timeout applies.
 //
+// # Sick nodes
+//
+// A node can respond to every probe and still be unable to do its work. The package therefore also measures that work
+// (ADR 30). A symptom is one such measurement: a disk operation that does not finish, a follower that has stopped
+// fetching or has become slow, or a listener that can no longer be reached.
+//
+//   - Sampler measures the symptoms that one node can see, twice per second.
+//   - Poller adds them to its polls, so they too need no disk and no event loop.
+//   - The function diagnose is the core that decides who is at fault. Monitor passes its result to the controller,
+//     which demotes the sick nodes.
+//
 // A wrong decision costs a leader election. It loses no committed records, because their safety rests on leader epochs
 // and the ISR. ADR 13 explains the design.
 //

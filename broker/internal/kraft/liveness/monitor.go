@@ -14,12 +14,14 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/broker/internal/kraft/controller"
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
+	"moldau.dev/moldau/internal/base/atomicptr"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension"
 )
 
-// Monitor runs a controller's Detector. It is safe for concurrent use.
+// Monitor holds the polls of the nodes on a controller. It runs the Detector and the diagnoses. It is safe for concurrent use.
 type Monitor struct {
+	self    kafka.NodeID
 	quorum  *quorum.Quorum
 	inbound *channel.Inbound
 	logger  *slog.Logger
@@ -27,6 +29,11 @@ type Monitor struct {
 	wake    chan struct{} // Makes Run call Detector.Tick. Its capacity is 1.
 	stopped chan struct{} // Closed when Run returns.
 	fenced  atomic.Int64
+	// hasSymptoms wakes RunDiagnoses. Its capacity is 1.
+	hasSymptoms chan struct{}
+	sampler     atomicptr.Of[Sampler]
+	// fencesFrozen is false if only the session timeout applies.
+	fencesFrozen bool
 
 	mu       sync.Mutex // Guards the fields below. The lock of inbound may be acquired while it is held.
 	detector *Detector
@@ -38,6 +45,7 @@ type latestPoll struct {
 	conn        channel.InboundConn
 	brokerEpoch kafka.BrokerEpoch
 	arrived     time.Time
+	report      *Report
 	// response has capacity 1, so that a probe never blocks. Only the first probe reaches the node.
 	response chan probe
 }
@@ -49,18 +57,22 @@ type verdict struct {
 	at          time.Time
 }
 
-// NewMonitor returns the Monitor of the controller self. timeout is moldau.failure.detection.timeout.ms.
+// NewMonitor returns the Monitor of the controller self. timeout is moldau.failure.detection.timeout.ms. If it is
+// 0, the Monitor fences no broker.
 func NewMonitor(
 	self kafka.NodeID, timeout time.Duration, q *quorum.Quorum, inbound *channel.Inbound, logger *slog.Logger,
 ) *Monitor {
 	return &Monitor{
-		quorum:   q,
-		inbound:  inbound,
-		logger:   logger,
-		wake:     make(chan struct{}, 1),
-		stopped:  make(chan struct{}),
-		detector: NewDetector(self, timeout),
-		polls:    map[kafka.NodeID]*latestPoll{},
+		self:         self,
+		hasSymptoms:  make(chan struct{}, 1),
+		fencesFrozen: timeout > 0,
+		quorum:       q,
+		inbound:      inbound,
+		logger:       logger,
+		wake:         make(chan struct{}, 1),
+		stopped:      make(chan struct{}),
+		detector:     NewDetector(self, timeout),
+		polls:        map[kafka.NodeID]*latestPoll{},
 	}
 }
 
@@ -96,7 +108,15 @@ func (m *Monitor) record(conn channel.InboundConn, p poll) <-chan probe {
 	if len(m.polls) == 0 || len(p.Unresponsive) > 0 {
 		m.wakeUp()
 	}
-	latest := &latestPoll{conn: conn, brokerEpoch: p.BrokerEpoch, arrived: time.Now(), response: make(chan probe, 1)}
+	if p.Report != nil && len(p.Report.Symptoms) > 0 {
+		m.NotifySymptoms()
+	}
+	latest := &latestPoll{
+		conn: conn, brokerEpoch: p.BrokerEpoch, arrived: time.Now(), report: p.Report, response: make(chan probe, 1),
+	}
+	if earlier := m.polls[p.Node]; earlier != nil && earlier.conn != conn {
+		m.probeLocked(p.Node, probe{}) // The node has abandoned that poll.
+	}
 	m.polls[p.Node] = latest
 	m.detector.Reported(latest.arrived, p.Node, p.Unresponsive)
 	return latest.response
@@ -114,8 +134,14 @@ func (m *Monitor) witness(suspects []kafka.NodeID) []kafka.NodeID {
 }
 
 func (m *Monitor) wakeUp() {
+	if m.fencesFrozen {
+		signal(m.wake)
+	}
+}
+
+func signal(wake chan<- struct{}) {
 	select {
-	case m.wake <- struct{}{}:
+	case wake <- struct{}{}:
 	default:
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -22,81 +23,121 @@ const unsupportedRetry = time.Minute
 
 var retryBackoff = backoff.Policy{Min: 100 * time.Millisecond, Max: 2 * time.Second}
 
-// Poller keeps a poll of this node waiting at every other voter, and so responds to their probes. It is safe for
-// concurrent use.
+// PollerOptions connects a Poller to its node.
+type PollerOptions struct {
+	// Self returns this node with its current broker epoch, which changes when a decommission is canceled.
+	Self func() peer.Process
+	// Peers configures the connections to the controllers.
+	Peers peer.Options
+	// Monitor is nil on a node without the controller role.
+	Monitor *Monitor
+	Sampler *Sampler
+	// OnDemoted receives an offset of the metadata log at which this node is demoted. It must not block.
+	OnDemoted func(kafka.Offset)
+}
+
+// Poller keeps a poll of this node waiting at every other voter. It thereby responds to their probes, and sends them the
+// node's reports. It is safe for concurrent use.
 type Poller struct {
-	self    func() peer.Process
-	monitor *Monitor
+	o       PollerOptions
 	client  *peer.Client
 	running sync.WaitGroup
 
-	mu      sync.Mutex // Guards the fields below.
-	cancels map[kafka.NodeID]context.CancelFunc
-	closed  bool
+	mu     sync.Mutex // Guards the fields below.
+	voters map[kafka.NodeID]*polledVoter
+	closed bool
 }
 
-// NewPoller returns a Poller that sends no polls until Follow is called. self returns this node with its current broker
-// epoch, which changes when a decommission is canceled. peers configures the connections to the controllers. monitor is
-// nil on a node without the controller role. The caller must call Close.
-func NewPoller(self func() peer.Process, peers peer.Options, monitor *Monitor) *Poller {
-	peers.RequestTimeout = 2 * maxPollWait
-	return &Poller{
-		self:    self,
-		monitor: monitor,
-		client:  peer.New(peers),
-		cancels: map[kafka.NodeID]context.CancelFunc{},
-	}
+type polledVoter struct {
+	cancel context.CancelFunc
+	// lacksSymptoms is true while a poll without symptoms is in flight.
+	lacksSymptoms atomic.Bool
+}
+
+// NewPoller returns a Poller that sends no polls until Follow is called. The caller must call Close.
+func NewPoller(o PollerOptions) *Poller {
+	o.Peers.RequestTimeout = 2 * maxPollWait
+	return &Poller{o: o, client: peer.New(o.Peers), voters: map[kafka.NodeID]*polledVoter{}}
 }
 
 // Follow sets the voters to poll. It does not block.
 func (p *Poller) Follow(voters []quorum.Voter) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for id, cancel := range p.cancels {
+	for id, v := range p.voters {
 		if !slices.ContainsFunc(voters, func(v quorum.Voter) bool { return v.ID == id }) {
-			cancel()
-			delete(p.cancels, id)
+			v.cancel()
+			delete(p.voters, id)
 		}
 	}
 	for _, v := range voters {
-		if p.closed || v.ID == p.self().Node || p.cancels[v.ID] != nil {
+		if p.closed || v.ID == p.o.Self().Node || p.voters[v.ID] != nil {
 			continue
 		}
 		ctx, cancel := context.WithCancel(context.Background())
-		p.cancels[v.ID] = cancel
-		p.running.Go(func() { p.run(ctx, v.ID) })
+		state := &polledVoter{cancel: cancel}
+		p.voters[v.ID] = state
+		p.running.Go(func() { p.run(ctx, v.ID, state) })
+	}
+}
+
+// NotifySymptoms replaces the waiting polls that have no symptoms. A connection carries one request at a time, so that
+// takes a new connection. Once a poll has symptoms, the active controller asks for the next one by itself.
+func (p *Poller) NotifySymptoms() {
+	if p.o.Monitor != nil {
+		p.o.Monitor.NotifySymptoms()
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for id, v := range p.voters {
+		if v.lacksSymptoms.Swap(false) {
+			p.disconnect(id)
+		}
 	}
 }
 
 // run polls one voter until ctx is done.
-func (p *Poller) run(ctx context.Context, voter kafka.NodeID) {
+func (p *Poller) run(ctx context.Context, voter kafka.NodeID, state *polledVoter) {
 	var retries backoff.Counter
-	var unresponsive []kafka.NodeID
+	var last probe
 	for ctx.Err() == nil {
-		self := p.self()
-		next := poll{Node: self.Node, BrokerEpoch: self.BrokerEpoch, Unresponsive: unresponsive}
+		next := p.nextPoll(last)
+		state.lacksSymptoms.Store(next.Report == nil || len(next.Report.Symptoms) == 0)
 		resp, err := p.client.Do(ctx, voter, next.request())
-		unresponsive = nil
-		var payload probe
+		state.lacksSymptoms.Store(false)
+		last = probe{}
 		supported := false
 		if err == nil {
 			tags := &resp.(*kmsg.BrokerHeartbeatResponse).UnknownTags
-			payload, supported = extension.GetJSON[probe](tags, extension.LivenessTag, maxPayloadBytes)
+			last, supported = extension.GetJSON[probe](tags, extension.LivenessTag, maxPayloadBytes)
 		}
 		switch {
-		case err != nil || payload.Stopping:
+		case err != nil || last.Stopping:
 			// The heartbeats and the Raft channel log unreachable controllers.
 			p.backOff(ctx, voter, retries.Next(retryBackoff))
 		case !supported:
 			p.backOff(ctx, voter, unsupportedRetry)
 		default:
 			retries.Reset()
-			if p.monitor != nil {
-				unresponsive = p.monitor.witness(payload.Suspects)
-			}
+		}
+		if last.DemotedOffset > 0 {
+			p.o.OnDemoted(last.DemotedOffset)
 		}
 	}
 	p.disconnect(voter)
+}
+
+// nextPoll returns the poll that replies to a voter's last response, which is zero if there was none.
+func (p *Poller) nextPoll(last probe) poll {
+	self := p.o.Self()
+	next := poll{Node: self.Node, BrokerEpoch: self.BrokerEpoch}
+	if p.o.Monitor != nil {
+		next.Unresponsive = p.o.Monitor.witness(last.Suspects)
+	}
+	if last.WantsReport || len(p.o.Sampler.Symptoms()) > 0 {
+		next.Report = p.o.Sampler.Report()
+	}
+	return next
 }
 
 // backOff waits before the next poll. It closes the connection first, because the voter expects a response to its

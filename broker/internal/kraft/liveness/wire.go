@@ -19,16 +19,22 @@ const (
 // poll is the payload of a request that waits at a controller until the controller probes the sender.
 type poll struct {
 	Node kafka.NodeID `json:"node"`
-	// BrokerEpoch is peer.NoBrokerEpoch if the node is only a controller.
+	// BrokerEpoch is peer.NoBrokerEpoch if the node is only a controller, or must not be fenced for being silent.
 	BrokerEpoch kafka.BrokerEpoch `json:"brokerEpoch"`
 	// Unresponsive lists the brokers that have not responded to the sender's own probes.
 	Unresponsive []kafka.NodeID `json:"unresponsive,omitempty"`
+	// Report is nil unless the sender sees symptoms, or the voter has asked for it.
+	Report *Report `json:"report,omitempty"`
 }
 
 // probe is the payload of the response to a poll.
 type probe struct {
 	// Suspects lists the brokers that the receiver, if it is a voter, should probe too.
 	Suspects []kafka.NodeID `json:"suspects,omitempty"`
+	// WantsReport asks for a Report in the next poll.
+	WantsReport bool `json:"wantsReport,omitempty"`
+	// DemotedOffset, if not 0, is an offset of the metadata log at which the receiver is demoted.
+	DemotedOffset kafka.Offset `json:"demotedOffset,omitempty"`
 	// Stopping indicates that the controller is shutting down and holds no more polls.
 	Stopping bool `json:"stopping,omitempty"`
 }

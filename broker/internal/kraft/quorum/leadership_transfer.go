@@ -72,7 +72,14 @@ func (q *Quorum) transferLeadership(done func()) {
 			alive = append(alive, candidate{id, p.Match, lastHeard})
 		}
 	})
+	image := q.Metadata.Image()
 	sorts.SortFunc(alive, func(a, b candidate) int {
+		if isDemoted := image.IsDemoted(nodeOf(a.id)); isDemoted != image.IsDemoted(nodeOf(b.id)) {
+			if isDemoted {
+				return -1
+			}
+			return 1
+		}
 		room := cmp.Compare(q.fullDisks.minPriority(nodeOf(b.id)), q.fullDisks.minPriority(nodeOf(a.id)))
 		return cmp.Or(room, cmp.Compare(a.match, b.match), a.lastHeard.Compare(b.lastHeard), cmp.Compare(a.id, b.id))
 	})

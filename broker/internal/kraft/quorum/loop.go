@@ -265,6 +265,10 @@ func (q *Quorum) runTimers() error {
 		// Change the voters last, because no record can be proposed once a leadership transfer has begun.
 		defer q.removeDecommissionedVoter(now)
 	}
+	// Wait until the demotion is committed, because a transfer would fail the operation that has proposed it.
+	if q.Metadata.Image().IsDemoted(q.o.NodeID) && q.core().ShouldResign(now) {
+		defer q.resign("this node is demoted")
+	}
 	var next time.Time
 	result, err := q.runOnCore(func(c *controller.Core, now time.Time) (result controller.Result) {
 		result, next = c.Tick(now)

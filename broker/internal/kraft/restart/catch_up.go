@@ -57,7 +57,7 @@ func (c *CatchUp) Check() error {
 // checkReplicas returns an error if a replica is not in sync. A scan reads all partitions of the cluster, so it is
 // repeated only when all partitions from the previous one have caught up.
 func (c *CatchUp) checkReplicas(image *metadata.Image) error {
-	if c.DamagedLogs == nil {
+	if c.DamagedLogs == nil || image.IsDemoted(c.NodeID) { // The leaders keep a demoted broker out of the ISRs.
 		return nil
 	}
 	damaged, b := c.DamagedLogs(), image.Broker(c.NodeID)

@@ -10,8 +10,12 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker/internal/kraft/lifecycle"
+	"moldau.dev/moldau/broker/internal/kraft/liveness"
+	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/metrics"
 	"moldau.dev/moldau/broker/internal/storage"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/operations"
 )
 
 // Report is the result of a liveness or readiness check.
@@ -24,7 +28,7 @@ type Report struct {
 
 // Reason describes one problem of a node.
 type Reason struct {
-	// Component is "node", "start", "catch-up", "controller", "log.dirs" or "logs".
+	// Component is "node", "start", "catch-up", "controller", "demotion", "symptoms", "log.dirs" or "logs".
 	Component string `json:"component"`
 	Detail    string `json:"detail"`
 }
@@ -50,6 +54,10 @@ type Components struct {
 	CatchUpError func() error
 	// IsDecommissioned, if not nil, reports whether the node's decommission is complete.
 	IsDecommissioned func() bool
+	NodeID           kafka.NodeID
+	// Image returns the committed metadata, and Symptoms the symptoms that the node sees. Both may be nil.
+	Image    func() *metadata.Image
+	Symptoms func() []liveness.Symptom
 	// Lifecycle and Logs are nil on a node without the broker role.
 	Lifecycle *lifecycle.Lifecycle
 	Logs      *storage.Manager
@@ -146,8 +154,12 @@ func (m *Monitor) Readiness() Report {
 	if err := c.CatchUpError(); err != nil {
 		r.fail("catch-up", "%v", err)
 	}
+	hasHungDisk := r.checkSymptoms(c)
 	if c.Lifecycle == nil {
 		return r
+	}
+	if c.Lifecycle.MissesDemotion() {
+		r.fail("demotion", "the broker is demoted, and refuses clients because it cannot apply the cluster's metadata")
 	}
 	if err := c.Lifecycle.LostError(); err != nil {
 		r.fail("controller", "the broker is not registered any more (%v): "+
@@ -155,8 +167,28 @@ func (m *Monitor) Readiness() Report {
 	} else if c.Lifecycle.IsFenced() && stalled == nil {
 		r.fail("controller", "the broker is fenced: the active controller does not receive its heartbeats")
 	}
-	r.checkLogs(c.Logs)
+	if !hasHungDisk { // The check of the logs reads the disks.
+		r.checkLogs(c.Logs)
+	}
 	return r
+}
+
+// checkSymptoms adds the node's demotion and its symptoms to the report. Only an automatic demotion fails the check.
+// The controller limits those to a minority of the nodes, whereas all nodes can have symptoms at once.
+func (r *Report) checkSymptoms(c *Components) (hasHungDisk bool) {
+	if c.Image == nil {
+		return false
+	}
+	if d, ok := c.Image().Demotion(c.NodeID); ok && d.Cause == operations.CauseManual {
+		r.warn("demotion", "the node is demoted: %s", d.Detail)
+	} else if ok {
+		r.fail("demotion", "the node is demoted: %s", d.Detail)
+	}
+	for _, s := range c.Symptoms() {
+		r.warn("symptoms", "%s", s.Describe(c.NodeID))
+		hasHungDisk = hasHungDisk || s.Cause == operations.CauseDisk
+	}
+	return hasHungDisk
 }
 
 // maxListedLogs limits the number of damaged logs that a report names.

@@ -24,7 +24,7 @@ type Limits struct {
 func (p *Partition) HighWatermark(
 	logEndOffset kafka.Offset, limits Limits, now time.Time,
 ) (offset kafka.Offset, ok bool) {
-	if p.role != leader || len(p.registration.ISR) < p.effectiveMinISR(limits.MinInSyncReplicas) {
+	if p.role != leader || !p.HasEnoughReplicas(limits.MinInSyncReplicas) {
 		return 0, false
 	}
 	offset = logEndOffset

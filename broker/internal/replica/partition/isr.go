@@ -215,6 +215,19 @@ func (p *Partition) IsSettled(leaderEnd kafka.Offset) bool {
 	return p.pending == nil && !p.registration.Recovering && !slices.ContainsFunc(p.followers, lags)
 }
 
+// AppendBlockingFollowers appends the in-sync followers that lack records which are waiting to be committed. It omits
+// the followers of a new partition that have not fetched yet, because creating many logs can take long.
+func (p *Partition) AppendBlockingFollowers(ids []kafka.NodeID, highWatermark, leaderEnd kafka.Offset) []kafka.NodeID {
+	for i := range p.followers {
+		f := &p.followers[i]
+		isNew := f.logEndOffset == kafka.UnknownOffset && p.registration.LeaderEpoch == 0
+		if highWatermark < leaderEnd && f.logEndOffset < leaderEnd && p.InISR(f.id) && !isNew {
+			ids = append(ids, f.id)
+		}
+	}
+	return ids
+}
+
 // ProposeRecovered proposes to end the leader recovery after an unclean election. The leader's log is authoritative as
 // it is, so no recovery work is needed first. It returns nil if the leader is not recovering or another change is in
 // flight.

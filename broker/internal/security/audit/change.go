@@ -346,6 +346,11 @@ func (c changeRecorder) recordCall(req kmsg.Request, resp *kmsg.AlterPartitionAs
 	if args, ok := rpc.ArgsOf(operations.AlterDecommissions, req); ok && !args.DryRun {
 		c.recordDecommissions(args, resp)
 	}
+	if args, ok := rpc.ArgsOf(operations.AlterDemotion, req); ok && args.Cancel {
+		c(resp.ErrorCode, "cancel the demotion of node %d", args.NodeID)
+	} else if ok {
+		c(resp.ErrorCode, "demote node %d", args.NodeID)
+	}
 	if args, ok := rpc.ArgsOf(operations.MayStop, req); ok && !args.DryRun {
 		// Do not record refusals, because a node that waits to stop asks several times per second.
 		if decision, err := rpc.ResultOf(operations.MayStop, resp); decision.MayStop || err != nil {

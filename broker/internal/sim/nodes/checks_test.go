@@ -32,7 +32,7 @@ const recoveryBound = 45 * time.Second
 type condition func(*cluster) error
 
 var (
-	recovered = []condition{(*cluster).allServing, (*cluster).allInSync}
+	recovered = []condition{(*cluster).allServing, (*cluster).endDemotions, (*cluster).allInSync}
 	quiescent = append(slices.Clone(recovered), (*cluster).noStrays, (*cluster).replicasEqual)
 )
 

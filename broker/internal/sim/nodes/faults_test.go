@@ -69,6 +69,7 @@ func faults(l layout) []fault {
 		{"clock jump", harmless, (*injection).clockJump},
 		{"reassignment", harmless, (*injection).reassignment},
 		{"log directory move", harmless, (*injection).logDirMove},
+		{"demotion", harmless, (*injection).demotion},
 		{"throttle", harmless, (*injection).throttle},
 		{"preferred election", harmless, (*injection).preferredElection},
 		{"unclean election", harmless, (*injection).uncleanElection},

@@ -131,6 +131,8 @@ var Table = []Definition{
 	// Package operations: clients and nodes call the active controller.
 	{"DescribeBalancer", readController, describe, Cluster, small, frame},
 	{"DescribeDecommissions", readController, describe, Cluster, small, frame},
+	{"DescribeDemotions", readController, describe, Cluster, small, frame},
+	{"AlterDemotion", alterController, alter, Cluster, small, small},
 	{"PlanBalancer", alterController, alter, Cluster, small, frame},
 	{"AlterDecommissions", alterController, alter, Cluster, small, frame},
 	{"may-stop", alterController, alter, Cluster, small, frame},

@@ -217,7 +217,7 @@ func holderOf(image *metadata.Image, self kafka.NodeID, id record.ObjectID) kafk
 	}
 	var highest uint64
 	for b := range image.Brokers() {
-		if !b.IsActive() || b.Rack == nil || *b.Rack != *own.Rack {
+		if !b.IsActive() || b.Rack == nil || *b.Rack != *own.Rack || image.IsDemoted(b.ID) {
 			continue
 		}
 		if b.ID == id.Writer.Broker {

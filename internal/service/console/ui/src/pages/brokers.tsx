@@ -22,7 +22,7 @@ interface Node {
 
 interface Status {
   nodes: Node[];
-  health: { unresponsiveVoters: number[] };
+  health: { unresponsiveVoters: number[]; demotedNodes: { nodeId: number; detail: string }[]; symptoms: string[] };
   quorum: {
     leaderId: number;
     replicas: {
@@ -54,11 +54,11 @@ interface LogDir {
 }
 
 function state(n: Node, s: Status) {
-  const fault = n.fenced
-    ? "fenced"
-    : n.unreachable
-      ? "unreachable"
-      : s.health.unresponsiveVoters.includes(n.nodeId) && "unresponsive";
+  const fault =
+    (s.health.demotedNodes.some((d) => d.nodeId === n.nodeId) && "demoted") ||
+    (n.fenced && "fenced") ||
+    (n.unreachable && "unreachable") ||
+    (s.health.unresponsiveVoters.includes(n.nodeId) && "unresponsive");
   return <Badge tone={fault ? "bad" : "good"}>{fault || "up"}</Badge>;
 }
 
@@ -90,6 +90,14 @@ export function Brokers() {
                 [">Replicas", (n) => number(n.replicas)],
               ]}
             />
+            {s.health.demotedNodes.map((d) => (
+              <p>
+                Node {d.nodeId} is demoted: {d.detail}.
+              </p>
+            ))}
+            {s.health.symptoms.map((symptom) => (
+              <p>Symptom: {symptom}.</p>
+            ))}
             {s.unhealthyPartitions.length > 0 && (
               <>
                 <h2>Unhealthy partitions</h2>

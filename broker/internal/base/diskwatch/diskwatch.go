@@ -1,0 +1,242 @@
+// Package diskwatch measures for how long the file operations in a directory have been unfinished (ADR 30).
+//
+// An operation only counts its start and its end, without a lock or a clock. The caller's periodic samples supply the
+// time. Nothing in this package waits for a disk, so it keeps working while one hangs.
+//
+// Apache Kafka has no counterpart. Pebble's vfs.WithDiskHealthChecks has the same purpose.
+package diskwatch
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"moldau.dev/moldau/broker/internal/base/percpu"
+	"moldau.dev/moldau/internal/base/vfs"
+)
+
+// probeFile is the name of the file that a probe writes and removes again.
+const probeFile = "moldau.probe"
+
+// FS is a file system that watches the operations below some directories. It does not watch Stat, ReadDir and other
+// operations that only read the structure of the file system.
+type FS struct {
+	vfs.FS
+	// dirs is sorted by path. Its last entry stands for all other files, and has no path.
+	dirs []*dir
+}
+
+type dir struct {
+	path           string
+	writes, others pending
+
+	isProbing atomic.Bool
+	// Only Sample uses the following fields.
+	probeAge, sinceWrite int
+	finishedWrites       int64
+}
+
+// New returns a file system that watches the given directories of inner. A directory may be listed twice.
+func New(inner vfs.FS, paths []string) *FS {
+	var cleaned []string
+	for _, path := range paths {
+		cleaned = append(cleaned, filepath.Clean(path))
+	}
+	slices.Sort(cleaned)
+	f := &FS{FS: inner}
+	for _, path := range append(slices.Compact(cleaned), "") {
+		f.dirs = append(f.dirs, &dir{path: path})
+	}
+	return f
+}
+
+func (f *FS) watched() []*dir { return f.dirs[:len(f.dirs)-1] }
+
+// dirOf returns the innermost directory that contains a file.
+func (f *FS) dirOf(name string) *dir {
+	name = filepath.Clean(name)
+	for _, d := range slices.Backward(f.watched()) {
+		if rest, ok := strings.CutPrefix(name, d.path); ok && (rest == "" || rest[0] == filepath.Separator) {
+			return d
+		}
+	}
+	return f.dirs[len(f.dirs)-1]
+}
+
+// Sample describes one directory. Its durations are numbers of calls of FS.Sample, so a pause of the process does not
+// count as a delay of the disk. They are lower bounds.
+type Sample struct {
+	Path string
+	// OldestWrite is the age of the oldest unfinished write.
+	OldestWrite int
+	// Probe is the age of the unfinished probe, or 0. A probe creates and syncs a small file. It runs only while
+	// another operation is late, to distinguish a large sync from a disk that makes no progress.
+	Probe int
+	// SinceWrite is the time since a write has last finished.
+	SinceWrite int
+}
+
+// Sample returns the state of each directory, and starts the probes that are due. It must be called at a fixed
+// interval, and not concurrently.
+func (f *FS) Sample() []Sample {
+	samples := make([]Sample, len(f.watched()))
+	for i, d := range f.watched() {
+		oldestWrite, finished := d.writes.sample()
+		oldestOther, _ := d.others.sample()
+		d.sinceWrite++
+		if finished != d.finishedWrites {
+			d.finishedWrites = finished
+			d.sinceWrite = 0
+		}
+		if d.isProbing.Load() {
+			d.probeAge++
+		} else {
+			d.probeAge = 0
+			if max(oldestWrite, oldestOther) > 0 {
+				d.isProbing.Store(true)
+				go f.probe(d)
+			}
+		}
+		samples[i] = Sample{Path: d.path, OldestWrite: oldestWrite, Probe: d.probeAge, SinceWrite: d.sinceWrite}
+	}
+	return samples
+}
+
+// probe ignores errors, because a disk that returns one does not hang. Package storage handles failed and full disks.
+func (f *FS) probe(d *dir) {
+	defer d.isProbing.Store(false)
+	name := filepath.Join(d.path, probeFile)
+	file, err := f.FS.OpenFile(name, os.O_WRONLY|os.O_CREATE, 0o644)
+	if err != nil {
+		return
+	}
+	_, _ = file.WriteAt([]byte{'\n'}, 0)
+	_ = file.Sync()
+	_ = file.Close()
+	_ = f.FS.Remove(name)
+}
+
+// pending finds the age of the oldest unfinished operation, as sleepable RCU finds the end of a grace period. An
+// operation is counted in the phase that is current at its start. A sample switches to the other phase only if all
+// operations of that one have finished. Until then, they are at least as old as the last switch.
+type pending struct {
+	phase  atomic.Uint32
+	counts percpu.Values[[2]counts]
+	// age is the number of samples since the last switch. Only sample uses it.
+	age int
+}
+
+type counts struct{ started, finished atomic.Int64 }
+
+func (p *pending) start() *counts {
+	c := &percpu.Local(&p.counts)[p.phase.Load()]
+	c.started.Add(1)
+	return c
+}
+
+func (c *counts) finish() { c.finished.Add(1) }
+
+// sample returns the age of the oldest unfinished operation, and the number of operations that have ever finished.
+func (p *pending) sample() (age int, finished int64) {
+	previous := 1 - p.phase.Load()
+	p.age++
+	isDrained := true
+	for c := range percpu.All(&p.counts) {
+		finished += c[0].finished.Load() + c[1].finished.Load()
+		if c[previous].finished.Load() != c[previous].started.Load() {
+			isDrained = false
+		}
+	}
+	if isDrained {
+		p.age = 0
+		p.phase.Store(previous)
+	}
+	return p.age, finished
+}
+
+// OpenFile implements vfs.FS.
+func (f *FS) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
+	d := f.dirOf(name)
+	defer d.others.start().finish()
+	inner, err := f.FS.OpenFile(name, flag, perm)
+	if err != nil {
+		return nil, err
+	}
+	return &file{File: inner, dir: d}, nil
+}
+
+// Remove implements vfs.FS.
+func (f *FS) Remove(name string) error {
+	defer f.dirOf(name).others.start().finish()
+	return f.FS.Remove(name)
+}
+
+// Rename implements vfs.FS.
+func (f *FS) Rename(oldName, newName string) error {
+	defer f.dirOf(newName).others.start().finish()
+	return f.FS.Rename(oldName, newName)
+}
+
+// MkdirAll implements vfs.FS.
+func (f *FS) MkdirAll(name string, perm fs.FileMode) error {
+	defer f.dirOf(name).others.start().finish()
+	return f.FS.MkdirAll(name, perm)
+}
+
+// SyncDir implements vfs.FS.
+func (f *FS) SyncDir(name string) error {
+	defer f.dirOf(name).others.start().finish()
+	return f.FS.SyncDir(name)
+}
+
+// OpenVolume implements vfs.FS.
+func (f *FS) OpenVolume(name string) (vfs.Volume, error) {
+	inner, err := f.FS.OpenVolume(name)
+	if err != nil {
+		return nil, err
+	}
+	return volume{Volume: inner, dir: f.dirOf(name)}, nil
+}
+
+type volume struct {
+	vfs.Volume
+	dir *dir
+}
+
+func (v volume) Sync() error {
+	defer v.dir.others.start().finish()
+	return v.Volume.Sync()
+}
+
+type file struct {
+	vfs.File
+	dir *dir
+}
+
+func (f *file) WriteAt(b []byte, position int64) (int, error) {
+	defer f.dir.writes.start().finish()
+	return f.File.WriteAt(b, position)
+}
+
+func (f *file) ReadAt(b []byte, position int64) (int, error) {
+	defer f.dir.others.start().finish()
+	return f.File.ReadAt(b, position)
+}
+
+func (f *file) Sync() error {
+	defer f.dir.others.start().finish()
+	return f.File.Sync()
+}
+
+func (f *file) Truncate(size int64) error {
+	defer f.dir.others.start().finish()
+	return f.File.Truncate(size)
+}
+
+func (f *file) Preallocate(position, size int64) error {
+	defer f.dir.others.start().finish()
+	return f.File.Preallocate(position, size)
+}

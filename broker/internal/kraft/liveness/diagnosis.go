@@ -1,0 +1,211 @@
+package liveness
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"moldau.dev/moldau/broker/internal/kraft/controller"
+	"moldau.dev/moldau/internal/base/sorts"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/operations"
+)
+
+const (
+	// minWitnesses is the number of other brokers that must be involved before a broker is at fault. With one, the
+	// fault could be the witness's own, or that of the link between them.
+	minWitnesses = 2
+	// brokenLinkTime is how long replication must have stopped before a single link is bypassed. It is longer than
+	// stallTime, so that a sick broker's other symptoms arrive first.
+	brokenLinkTime = 5 * time.Second
+	// A broker is busy if it uses at least minBusyCPUs, and busyFactor times as many CPUs as each broker with which it
+	// shares a symptom.
+	minBusyCPUs = 0.1
+	busyFactor  = 2
+)
+
+// Report is what a node currently knows about itself and its peers.
+type Report struct {
+	Symptoms []Symptom `json:"symptoms,omitempty"`
+	// CPUs is the mean number of CPUs that the process has used in the last seconds.
+	CPUs float64 `json:"cpus"`
+	// SilentListeners names the listeners that are ready to accept connections, but have had no traffic recently.
+	SilentListeners []string `json:"silentListeners,omitempty"`
+}
+
+// observation is a symptom together with the node that has reported it.
+type observation struct {
+	Symptom
+	observer kafka.NodeID
+}
+
+func (o observation) String() string { return o.Describe(o.observer) }
+
+func (o observation) involves(id kafka.NodeID) bool { return o.Node == id || o.observer == id }
+
+// diagnoser holds the state of one call of diagnose.
+type diagnoser struct {
+	reports map[kafka.NodeID]*Report
+	// open holds the observations that no finding has explained yet.
+	open   []observation
+	result controller.Diagnosis
+}
+
+// nodeStates is the part of the metadata that diagnose needs.
+type nodeStates interface {
+	// isActive reports whether a node is a broker that is unfenced and not shutting down.
+	isActive(kafka.NodeID) bool
+	isDemoted(kafka.NodeID) bool
+}
+
+// diagnose decides who is at fault for the symptoms in the current reports of the nodes. The result depends only on the
+// arguments.
+//
+// The steps go from the most direct evidence to the least direct. A sick node explains all symptoms that involve it. A
+// node is sick only if its own report is present, because that report may show that it is merely busy.
+func diagnose(reports map[kafka.NodeID]*Report, nodes nodeStates) controller.Diagnosis {
+	d := diagnoser{reports: reports}
+	for _, observer := range sorts.SortedKeys(reports) {
+		for _, s := range reports[observer].Symptoms {
+			isOwnDisk := s.Cause == operations.CauseDisk && s.Node == observer
+			concernsPeer := s.Cause != operations.CauseDisk && nodes.isActive(s.Node) && nodes.isActive(observer)
+			if isOwnDisk || concernsPeer {
+				d.open = append(d.open, observation{s, observer})
+			}
+		}
+	}
+	d.findHungDisks()
+	d.findUnreachableListeners()
+	d.findStoppedReplication()
+	d.findSlowFollowers()
+	for _, o := range d.open {
+		if !nodes.isDemoted(o.Node) && !nodes.isDemoted(o.observer) {
+			d.result.Unexplained = append(d.result.Unexplained, o.String())
+		}
+	}
+	return d.result
+}
+
+// matching returns the open observations with a cause for which keep is true.
+func (d *diagnoser) matching(cause operations.Cause, keep func(observation) bool) []observation {
+	return slices.DeleteFunc(slices.Clone(d.open), func(o observation) bool { return o.Cause != cause || !keep(o) })
+}
+
+// blame records that a node is sick, and closes the observations that involve it. evidence must not be empty.
+func (d *diagnoser) blame(id kafka.NodeID, evidence []observation) {
+	var details []string
+	for _, o := range evidence[:min(len(evidence), minWitnesses)] {
+		details = append(details, o.String())
+	}
+	if more := len(evidence) - len(details); more > 0 {
+		details = append(details, fmt.Sprintf("and %d more", more))
+	}
+	d.result.Sick = append(d.result.Sick,
+		controller.Finding{Node: id, Cause: evidence[0].Cause, Detail: strings.Join(details, "; ")})
+	d.open = slices.DeleteFunc(d.open, func(o observation) bool { return o.involves(id) })
+}
+
+func (d *diagnoser) findHungDisks() {
+	for _, id := range d.suspects() {
+		if own := d.matching(operations.CauseDisk, func(o observation) bool { return o.Node == id }); len(own) > 0 {
+			d.blame(id, own)
+		}
+	}
+}
+
+// findUnreachableListeners blames a broker if several others cannot connect to one of its listeners, and the broker
+// confirms that nothing arrives there. Otherwise clients may still reach it, or may have filled its connection limit.
+func (d *diagnoser) findUnreachableListeners() {
+	for _, id := range d.suspects() {
+		for _, listener := range d.reports[id].SilentListeners {
+			evidence := d.matching(operations.CauseListener,
+				func(o observation) bool { return o.Node == id && o.Subject == listener })
+			if len(peersOf(id, evidence)) >= minWitnesses {
+				d.blame(id, evidence)
+				break
+			}
+		}
+	}
+}
+
+// findStoppedReplication blames the broker that has the most broken links, in either direction, as long as there is one
+// with several. It treats the remaining links as faults of the network.
+func (d *diagnoser) findStoppedReplication() {
+	for {
+		links := d.matching(operations.CauseReplication, func(observation) bool { return true })
+		worst, peers := kafka.NoNode, []kafka.NodeID(nil)
+		for _, id := range d.suspects() {
+			if own := peersOf(id, links); len(own) > len(peers) {
+				worst = id
+				peers = own
+			}
+		}
+		if len(peers) < minWitnesses {
+			d.addBrokenLinks(links)
+			return
+		}
+		if slices.ContainsFunc(peers, func(id kafka.NodeID) bool { return len(peersOf(id, links)) >= len(peers) }) {
+			return // The evidence fits another broker just as well.
+		}
+		evidence := slices.DeleteFunc(links, func(o observation) bool { return !o.involves(worst) })
+		isShort := func(o observation) bool { return o.Age < longStallTime }
+		if d.isBusy(worst, evidence) && slices.ContainsFunc(evidence, isShort) {
+			return
+		}
+		d.blame(worst, evidence)
+	}
+}
+
+func (d *diagnoser) addBrokenLinks(links []observation) {
+	for _, o := range links {
+		if o.Age < brokenLinkTime {
+			continue
+		}
+		d.result.BrokenLinks = append(d.result.BrokenLinks, controller.BrokenLink{
+			Leader: o.observer, Follower: o.Node, IsFollowerHealthy: d.reports[o.Node] != nil, Detail: o.String(),
+		})
+		d.open = slices.DeleteFunc(d.open, func(other observation) bool { return other == o })
+	}
+}
+
+func (d *diagnoser) findSlowFollowers() {
+	for _, id := range d.suspects() {
+		evidence := d.matching(operations.CauseSlow, func(o observation) bool { return o.Node == id })
+		if len(peersOf(id, evidence)) >= minWitnesses && !d.isBusy(id, evidence) {
+			d.blame(id, evidence)
+		}
+	}
+}
+
+// suspects returns the sorted nodes that have a report and are involved in an open observation.
+func (d *diagnoser) suspects() (ids []kafka.NodeID) {
+	for _, o := range d.open {
+		ids = append(ids, o.Node, o.observer)
+	}
+	sorts.Sort(ids)
+	return slices.DeleteFunc(slices.Compact(ids), func(id kafka.NodeID) bool { return d.reports[id] == nil })
+}
+
+// peersOf returns the other nodes in the observations that involve a node.
+func peersOf(id kafka.NodeID, observations []observation) (peers []kafka.NodeID) {
+	for _, o := range observations {
+		if o.Node == id {
+			peers = append(peers, o.observer)
+		} else if o.observer == id {
+			peers = append(peers, o.Node)
+		}
+	}
+	sorts.Sort(peers)
+	return slices.Compact(peers)
+}
+
+// isBusy reports whether a broker works much harder than its peers in the observations. Its clients are then the likely
+// cause, and they would overload its successors too.
+func (d *diagnoser) isBusy(id kafka.NodeID, observations []observation) bool {
+	own := d.reports[id]
+	worksAsHard := func(peer kafka.NodeID) bool {
+		return d.reports[peer] != nil && busyFactor*d.reports[peer].CPUs > own.CPUs
+	}
+	return own != nil && own.CPUs >= minBusyCPUs && !slices.ContainsFunc(peersOf(id, observations), worksAsHard)
+}

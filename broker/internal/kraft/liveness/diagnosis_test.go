@@ -1,0 +1,155 @@
+package liveness
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/operations"
+)
+
+// evidence builds the arguments of diagnose for five idle brokers.
+type evidence struct {
+	reports         map[kafka.NodeID]*Report
+	fenced, demoted kafka.NodeID
+}
+
+func (e *evidence) isActive(id kafka.NodeID) bool  { return id != e.fenced }
+func (e *evidence) isDemoted(id kafka.NodeID) bool { return id == e.demoted }
+
+func (e *evidence) see(observer kafka.NodeID, cause operations.Cause, age time.Duration, nodes ...kafka.NodeID) {
+	for _, id := range nodes {
+		r := e.reports[observer]
+		r.Symptoms = append(r.Symptoms, Symptom{Cause: cause, Node: id, Subject: "CLIENT", Age: age})
+	}
+}
+
+func (e *evidence) stall(leader kafka.NodeID, followers ...kafka.NodeID) {
+	e.see(leader, operations.CauseReplication, brokenLinkTime, followers...)
+}
+
+// seenByTwo makes the brokers 1 and 2 see a symptom of broker 3.
+func (e *evidence) seenByTwo(cause operations.Cause) {
+	e.see(1, cause, stallTime, 3)
+	e.see(2, cause, stallTime, 3)
+}
+
+func (e *evidence) summary() string {
+	d := diagnose(e.reports, e)
+	var parts []string
+	for _, f := range d.Sick {
+		parts = append(parts, fmt.Sprint(f.Node, " ", f.Cause))
+	}
+	for _, l := range d.BrokenLinks {
+		parts = append(parts, fmt.Sprintf("link %d-%d healthy=%t", l.Leader, l.Follower, l.IsFollowerHealthy))
+	}
+	if n := len(d.Unexplained); n > 0 {
+		parts = append(parts, fmt.Sprint(n, " unexplained"))
+	}
+	return strings.Join(parts, ", ")
+}
+
+func TestDiagnosis(t *testing.T) {
+	const (
+		disk     = operations.CauseDisk
+		listener = operations.CauseListener
+		slow     = operations.CauseSlow
+		stalled  = operations.CauseReplication
+	)
+	for _, test := range []struct {
+		name, want string
+		build      func(*evidence)
+	}{
+		{"no symptoms", "", func(*evidence) {}},
+		{"a disk explains the stalls", "3 disk", func(e *evidence) {
+			e.seenByTwo(stalled)
+			e.see(3, disk, stallTime, 3)
+		}},
+		{"the disk of a fenced node", "3 disk", func(e *evidence) {
+			e.fenced = 3
+			e.see(3, disk, stallTime, 3)
+		}},
+		{"a node cannot speak for another one's disk", "", func(e *evidence) { e.see(1, disk, stallTime, 3) }},
+		{"two leaders lose one follower", "3 replication", func(e *evidence) { e.seenByTwo(stalled) }},
+		{"one leader loses two followers", "3 replication", func(e *evidence) { e.stall(3, 1, 2) }},
+		{"both directions", "3 replication", func(e *evidence) {
+			e.seenByTwo(stalled)
+			e.stall(3, 1, 2)
+		}},
+		{"a fenced follower does not count", "link 3-1 healthy=true", func(e *evidence) {
+			e.fenced = 2
+			e.stall(3, 1, 2)
+		}},
+		{"a young broken link", "1 unexplained", func(e *evidence) { e.see(1, stalled, stallTime, 2) }},
+		{"one link in both directions", "link 1-2 healthy=true, link 2-1 healthy=true", func(e *evidence) {
+			e.stall(1, 2)
+			e.stall(2, 1)
+		}},
+		{"all links between three", "3 unexplained", func(e *evidence) {
+			e.stall(1, 2, 3)
+			e.stall(2, 3)
+		}},
+		{"two sick followers", "4 replication, 5 replication", func(e *evidence) {
+			for leader := range kafka.NodeID(3) {
+				e.stall(leader+1, 4, 5)
+			}
+		}},
+		{"a follower without a report", "link 1-3 healthy=false, link 2-3 healthy=false", func(e *evidence) {
+			delete(e.reports, 3)
+			e.stall(1, 3)
+			e.stall(2, 3)
+		}},
+		{"a busy follower", "2 unexplained", func(e *evidence) {
+			e.reports[3].CPUs = 1
+			e.seenByTwo(stalled)
+		}},
+		{"a busy leader", "2 unexplained", func(e *evidence) {
+			e.reports[3].CPUs = 1
+			e.stall(3, 1, 2)
+		}},
+		{"load does not explain a long stall", "3 replication", func(e *evidence) {
+			e.reports[3].CPUs = 1
+			e.see(3, stalled, longStallTime, 1, 2)
+		}},
+		{"an even load excuses nobody", "3 replication", func(e *evidence) {
+			for _, r := range e.reports {
+				r.CPUs = 1
+			}
+			e.seenByTwo(stalled)
+		}},
+		{"a busy leader does not excuse its follower", "3 replication", func(e *evidence) {
+			e.reports[1].CPUs = 1
+			e.seenByTwo(stalled)
+		}},
+		{"a silent listener", "3 listener", func(e *evidence) {
+			e.reports[3].SilentListeners = []string{"CLIENT"}
+			e.seenByTwo(listener)
+		}},
+		{"a listener that clients use", "2 unexplained", func(e *evidence) {
+			e.reports[3].SilentListeners = []string{"INTERNAL"}
+			e.seenByTwo(listener)
+		}},
+		{"one witness of a listener", "1 unexplained", func(e *evidence) {
+			e.reports[3].SilentListeners = []string{"CLIENT"}
+			e.see(1, listener, stallTime, 3)
+		}},
+		{"a slow follower", "3 slow", func(e *evidence) { e.seenByTwo(slow) }},
+		{"one witness of a slow follower", "1 unexplained", func(e *evidence) { e.see(1, slow, slowTime, 3) }},
+		{"a demotion explains one witness", "", func(e *evidence) {
+			e.demoted = 3
+			e.see(1, slow, slowTime, 3)
+		}},
+		{"a slow follower that is busy", "2 unexplained", func(e *evidence) {
+			e.reports[3].CPUs = 1
+			e.seenByTwo(slow)
+		}},
+	} {
+		e := &evidence{reports: map[kafka.NodeID]*Report{1: {}, 2: {}, 3: {}, 4: {}, 5: {}}}
+		test.build(e)
+		if got := e.summary(); got != test.want {
+			t.Errorf("%s: got %q, want %q", test.name, got, test.want)
+		}
+	}
+}

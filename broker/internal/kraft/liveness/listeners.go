@@ -1,0 +1,161 @@
+package liveness
+
+import (
+	"context"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/backoff"
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
+	"moldau.dev/moldau/internal/kafka/extension/operations"
+)
+
+const (
+	// dialTimeout permits one retransmission of the TCP handshake.
+	dialTimeout = 1500 * time.Millisecond
+	// unreachableTime is how long all connection attempts must have failed before a listener has a symptom.
+	unreachableTime = dialTimeout
+	// redialPause is the pause between the attempts to reach a listener that was reachable before.
+	redialPause = 250 * time.Millisecond
+)
+
+var (
+	// keepAlive makes the kernel end a connection 3 s after the listener's last sign of life.
+	keepAlive = net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second, Count: 2}
+	// quietBackoff applies to a listener that has never been reachable, or that closes its connections at once.
+	quietBackoff = backoff.Policy{Min: redialPause, Max: time.Minute}
+)
+
+// endpoint identifies one listener of a broker.
+type endpoint struct {
+	broker            kafka.NodeID
+	listener, address string
+}
+
+// listenerWatch finds the listeners of other brokers that have stopped being reachable. It keeps an idle connection to
+// each, so the kernel's keep-alive probes do the work and a healthy cluster pays nothing. It is safe for concurrent use.
+type listenerWatch struct {
+	dial    func(ctx context.Context, network, address string) (net.Conn, error)
+	running sync.WaitGroup
+
+	mu      sync.Mutex // Guards the fields below.
+	cancels map[endpoint]context.CancelFunc
+	// failingSince holds the start of the first failed attempt, for the endpoints that were reachable before.
+	failingSince map[endpoint]time.Time
+}
+
+// watchedEndpoints returns the listeners of the minWitnesses unfenced brokers that follow self in the order of their
+// IDs, wrapping around. Each broker therefore has that many witnesses, whatever the size of the cluster.
+func watchedEndpoints(self kafka.NodeID, image *metadata.Image) (endpoints []endpoint) {
+	var before, after []*metadata.Broker
+	for b := range image.Brokers() {
+		switch {
+		case b.Fenced || !b.Supports(extension.DemotionFeature):
+		case b.ID < self:
+			before = append(before, b)
+		case b.ID > self:
+			after = append(after, b)
+		}
+	}
+	others := slices.Concat(after, before)
+	if len(others) < minWitnesses {
+		return nil
+	}
+	for _, b := range others[:minWitnesses] {
+		for _, e := range b.Endpoints {
+			endpoints = append(endpoints, endpoint{b.ID, e.Name, kafka.HostPort(e.Host, e.Port)})
+		}
+	}
+	return endpoints
+}
+
+// follow sets the endpoints to watch. It does not block.
+func (w *listenerWatch) follow(ctx context.Context, endpoints []endpoint) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for e, cancel := range w.cancels {
+		if !slices.Contains(endpoints, e) {
+			cancel()
+			delete(w.cancels, e)
+			delete(w.failingSince, e)
+		}
+	}
+	for _, e := range endpoints {
+		if w.cancels[e] == nil {
+			ctx, cancel := context.WithCancel(ctx)
+			w.cancels[e] = cancel
+			w.running.Go(func() { w.watch(ctx, e) })
+		}
+	}
+}
+
+// watch keeps a connection to an endpoint until ctx is done. An address that was never reachable has no symptom,
+// because it may be meant only for clients in another network.
+func (w *listenerWatch) watch(ctx context.Context, e endpoint) {
+	var retries backoff.Counter
+	for wasReachable := false; ctx.Err() == nil; {
+		began := time.Now()
+		dialing, cancel := context.WithTimeout(ctx, dialTimeout)
+		conn, err := w.dial(dialing, "tcp", e.address)
+		cancel()
+		w.record(ctx, e, err != nil && wasReachable, began)
+		if err == nil {
+			wasReachable = true
+			hold(ctx, conn)
+		}
+		switch {
+		case err == nil && time.Since(began) >= time.Second:
+			retries.Reset()
+		case err != nil && wasReachable:
+			_ = pause.For(ctx, redialPause)
+		default:
+			_ = retries.Wait(ctx, quietBackoff)
+		}
+	}
+}
+
+func (w *listenerWatch) record(ctx context.Context, e endpoint, isFailing bool, at time.Time) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	switch _, wasFailing := w.failingSince[e]; {
+	case ctx.Err() != nil:
+	case !isFailing:
+		delete(w.failingSince, e)
+	case !wasFailing:
+		w.failingSince[e] = at
+	}
+}
+
+// hold waits until the connection ends or ctx is done, and closes it.
+func hold(ctx context.Context, conn net.Conn) {
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	if tcp, ok := conn.(interface {
+		SetKeepAliveConfig(net.KeepAliveConfig) error
+	}); ok {
+		_ = tcp.SetKeepAliveConfig(keepAlive) // Without it, the fault is found only when the connection closes.
+	}
+	for ignored := make([]byte, 64); ; {
+		if _, err := conn.Read(ignored); err != nil {
+			return
+		}
+	}
+}
+
+// symptoms returns the unreachable listeners in no particular order.
+func (w *listenerWatch) symptoms() (symptoms []Symptom) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for e, since := range w.failingSince {
+		if age := time.Since(since); age >= unreachableTime {
+			symptoms = append(symptoms,
+				Symptom{Cause: operations.CauseListener, Node: e.broker, Subject: e.listener, Age: age})
+		}
+	}
+	return symptoms
+}

@@ -1,0 +1,104 @@
+package liveness
+
+import (
+	"context"
+	"time"
+
+	"moldau.dev/moldau/broker/internal/kraft/controller"
+	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/internal/base/atomicptr"
+	"moldau.dev/moldau/internal/base/pause"
+	"moldau.dev/moldau/internal/kafka"
+)
+
+const (
+	// diagnosisInterval is the time between two diagnoses while there are symptoms. Each asks the nodes that are
+	// involved for a new report.
+	diagnosisInterval = 250 * time.Millisecond
+	// reportLifetime is how long a report counts as evidence. It is long enough for a very slow node to renew it.
+	reportLifetime = 3 * time.Second
+)
+
+// SetSampler supplies the reports of this controller's own node, which does not poll itself.
+func (m *Monitor) SetSampler(s *Sampler) { atomicptr.Store(&m.sampler, s) }
+
+// NotifySymptoms makes RunDiagnoses look at the reports. It does not block.
+func (m *Monitor) NotifySymptoms() { signal(m.hasSymptoms) }
+
+// RunDiagnoses passes the symptoms to the controller while it is active, until ctx is done. It sleeps while no node
+// reports a symptom.
+func (m *Monitor) RunDiagnoses(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-m.hasSymptoms:
+		}
+		// A standby controller keeps looking, because it may become active while the polls with symptoms wait.
+		for m.diagnoseOnce(ctx) {
+			if pause.For(ctx, diagnosisInterval) != nil {
+				return nil //nolint:nilerr // The node is stopping.
+			}
+		}
+	}
+}
+
+// diagnoseOnce reports whether any node has symptoms.
+func (m *Monitor) diagnoseOnce(ctx context.Context) (hasSymptoms bool) {
+	reports, involved := m.collectReports()
+	if len(involved) == 0 || !m.quorum.IsActive() {
+		return len(involved) > 0
+	}
+	image := m.quorum.Metadata.Image()
+	m.mu.Lock()
+	for id := range involved {
+		request := probe{WantsReport: true}
+		if image.IsDemoted(id) {
+			request.DemotedOffset = image.Offset()
+		}
+		m.probeLocked(id, request)
+	}
+	m.mu.Unlock()
+	diagnosis := diagnose(reports, imageStates{image})
+	// Ignore the error, because the diagnosis is repeated. The timeout discards one that has become outdated.
+	_, _ = m.quorum.Do(ctx, reportLifetime, func(c *controller.Core, now time.Time) controller.Result {
+		return c.ApplyDiagnosis(now, diagnosis)
+	})
+	return true
+}
+
+// imageStates implements nodeStates.
+type imageStates struct{ image *metadata.Image }
+
+func (s imageStates) isActive(id kafka.NodeID) bool {
+	b := s.image.Broker(id)
+	return b != nil && b.IsActive()
+}
+
+func (s imageStates) isDemoted(id kafka.NodeID) bool { return s.image.IsDemoted(id) }
+
+// collectReports returns the current reports, and the nodes that any waiting poll involves in a symptom.
+func (m *Monitor) collectReports() (reports map[kafka.NodeID]*Report, involved map[kafka.NodeID]bool) {
+	reports = map[kafka.NodeID]*Report{}
+	involved = map[kafka.NodeID]bool{}
+	add := func(id kafka.NodeID, r *Report, isCurrent bool) {
+		if isCurrent {
+			reports[id] = r
+		}
+		for _, s := range r.Symptoms {
+			involved[id] = true
+			involved[s.Node] = true
+		}
+	}
+	m.mu.Lock()
+	for id, p := range m.polls {
+		if age := time.Since(p.arrived); p.report != nil && p.conn.IsOpen() && age <= maxPollWait {
+			add(id, p.report, age <= reportLifetime)
+		}
+	}
+	m.mu.Unlock()
+	if s := atomicptr.Load(&m.sampler); s != nil && (involved[m.self] || len(s.Symptoms()) > 0) {
+		add(m.self, s.Report(), true)
+	}
+	return reports, involved
+}

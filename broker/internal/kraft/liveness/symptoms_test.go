@@ -1,0 +1,124 @@
+package liveness
+
+import (
+	"context"
+	"net"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"moldau.dev/moldau/broker/internal/base/diskwatch"
+	"moldau.dev/moldau/broker/internal/kraft/loadreport"
+	"moldau.dev/moldau/internal/base/bubble"
+)
+
+func TestBusyDiskGetsMoreTimeThanOneWithoutProgress(t *testing.T) {
+	const short, long = int(stallTime / sampleInterval), int(longStallTime / sampleInterval)
+	for sample, want := range map[diskwatch.Sample]int{
+		{SinceWrite: long}:                      0,
+		{Probe: short - 1, SinceWrite: long}:    0,
+		{Probe: short, SinceWrite: short}:       1,
+		{Probe: long - 1, SinceWrite: 0}:        0,
+		{Probe: long, SinceWrite: 0}:            1,
+		{OldestWrite: long - 1, SinceWrite: 99}: 0,
+		{OldestWrite: long}:                     1,
+	} {
+		if got := diskSymptoms(1, []diskwatch.Sample{sample}); len(got) != want {
+			t.Errorf("%+v: got %+v", sample, got)
+		}
+	}
+}
+
+// repeatSample adds the same sample for a duration, and returns the last symptoms.
+func repeatSample(h *followerHistory, d time.Duration, sample ...loadreport.Follower) (symptoms []Symptom) {
+	for range d / sampleInterval {
+		symptoms = h.advance(sample)
+	}
+	return symptoms
+}
+
+func TestFollowerMustStallWithoutInterruption(t *testing.T) {
+	var h followerHistory
+	stalled := loadreport.Follower{ID: 2, IsStalled: true}
+	repeatSample(&h, stallTime-sampleInterval, stalled)
+	h.advance(nil)
+	if got := repeatSample(&h, stallTime-sampleInterval, stalled); len(got) > 0 {
+		t.Errorf("too early: %+v", got)
+	}
+	if got := repeatSample(&h, sampleInterval, stalled); len(got) != 1 || got[0].Node != 2 || got[0].Age != stallTime {
+		t.Errorf("got %+v", got)
+	}
+}
+
+func TestFollowerIsSlowBesideItsPeersAndItsPast(t *testing.T) {
+	const ms = time.Millisecond
+	pair := func(peer, own time.Duration) []loadreport.Follower {
+		return []loadreport.Follower{{ID: 2, RoundTrip: peer}, {ID: 3, RoundTrip: own}}
+	}
+	for name, test := range map[string]struct {
+		before, after []loadreport.Follower
+		isSlow        bool
+	}{
+		"has become slow":       {pair(ms, ms), pair(ms, 100*ms), true},
+		"was always distant":    {pair(ms, 100*ms), pair(ms, 100*ms), false},
+		"all have become slow":  {pair(ms, ms), pair(50*ms, 100*ms), false},
+		"is still fast enough":  {pair(ms/10, ms/10), pair(ms/10, 10*ms), false},
+		"has nobody to compare": {pair(0, ms), pair(0, 100*ms), false},
+	} {
+		var h followerHistory
+		repeatSample(&h, time.Minute, test.before...)
+		if got := repeatSample(&h, slowTime, test.after...); len(got) > 0 {
+			t.Errorf("%s: too early: %+v", name, got)
+		}
+		// One fast sample must not hide a follower that is mostly slow, and it must not get used to being slow.
+		h.advance(test.before)
+		for _, d := range []time.Duration{sampleInterval, time.Hour} {
+			if got := repeatSample(&h, d, test.after...); (len(got) == 1) != test.isSlow {
+				t.Errorf("%s, after %v: got %+v", name, d, got)
+			}
+		}
+		if got := repeatSample(&h, slowTime, test.before...); len(got) > 0 {
+			t.Errorf("%s: after the recovery: %+v", name, got)
+		}
+	}
+}
+
+func TestListenerHasASymptomOnlyIfItWasReachable(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var isReachable atomic.Bool
+		accepted := make(chan net.Conn, 1)
+		w := &NewSampler(SamplerOptions{Dial: func(context.Context, string, string) (net.Conn, error) {
+			if !isReachable.Load() {
+				return nil, syscall.ECONNREFUSED
+			}
+			client, server := net.Pipe()
+			accepted <- server
+			return client, nil
+		}}).listeners
+		ctx, cancel := context.WithCancel(t.Context())
+		defer w.running.Wait()
+		defer cancel()
+		expectAfter := func(d time.Duration, want int) {
+			t.Helper()
+			time.Sleep(d)
+			if got := w.symptoms(); len(got) != want {
+				t.Errorf("got %+v", got)
+			}
+		}
+		w.follow(ctx, []endpoint{{2, "CLIENT", "host:9092"}})
+		expectAfter(time.Hour, 0)
+
+		isReachable.Store(true)
+		conn := <-accepted
+		expectAfter(time.Minute, 0)
+
+		isReachable.Store(false)
+		conn.Close()
+		expectAfter(unreachableTime/2, 0)
+		expectAfter(unreachableTime, 1)
+
+		isReachable.Store(true)
+		expectAfter(2*redialPause, 0)
+	})
+}

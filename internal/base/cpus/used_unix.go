@@ -1,0 +1,17 @@
+//go:build unix
+
+package cpus
+
+import (
+	"syscall"
+	"time"
+)
+
+// Used returns the total user and system CPU time of the process, or 0 if it is unknown.
+func Used() time.Duration {
+	var u syscall.Rusage
+	if syscall.Getrusage(syscall.RUSAGE_SELF, &u) != nil {
+		return 0
+	}
+	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
+}
