@@ -630,7 +630,7 @@ var metrics = [numMetrics]metric{
 		"moldau_symptom_age_seconds",
 		[]string{"node", "cause", "subject"},
 		gauge,
-		"Age of each symptom that this node sees in itself or in another node. The subject is a directory or a listener.",
+		"Age of each symptom that this node sees in itself or in a peer. The subject is a directory or a listener.",
 	},
 	consumerLag: {
 		"kafka.server:type=FetcherLagMetrics,name=ConsumerLag,clientId=*,topic=*,partition=*", nil, gauge,

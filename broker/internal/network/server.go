@@ -193,8 +193,8 @@ func (s *Server) accept(l net.Listener, name string) (net.Conn, error) {
 	return conn, err
 }
 
-// SilentListeners returns the sorted names of the listeners that would accept a connection now, and on whose connections
-// no bytes have been sent or received for the duration d.
+// SilentListeners returns the sorted names of the listeners that would accept a connection now, and on whose
+// connections no bytes have been sent or received for the duration d.
 func (s *Server) SilentListeners(d time.Duration) []string {
 	s.mu.Lock()
 	silent := maps.Clone(s.accepting)

@@ -17,7 +17,7 @@ func (t *commandGroup) newClusterDemote() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "demote [NODE]",
 		Short: "Move leadership away from a node that keeps running",
-		Long: `Demote a node. It gives up the leadership of partitions, coordinators and the quorum, and
+		Long: `Demote a node. It stops leading partitions, coordinators and the quorum, and it
 leaves each ISR that has min.insync.replicas members without it. It keeps its replicas and
 goes on copying them. It still leads the partitions that no other broker can lead.
 

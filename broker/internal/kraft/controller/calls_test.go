@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -12,8 +13,11 @@ import (
 )
 
 func TestDescribePermissionRunsOnlyCallsThatDescribe(t *testing.T) {
+	describing := []string{
+		operations.DescribeBalancer.Name, operations.DescribeDecommissions.Name, operations.DescribeDemotions.Name,
+	}
 	for _, d := range rpc.Table {
-		if d.Name == operations.DescribeBalancer.Name || d.Name == operations.DescribeDecommissions.Name {
+		if slices.Contains(describing, d.Name) {
 			continue
 		}
 		// The arguments are malformed, so a handler that runs fails before it needs a controller.

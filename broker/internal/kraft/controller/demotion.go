@@ -14,7 +14,7 @@ import (
 //
 //   - An election chooses it only if no other replica is eligible (see partitionChange.electLeader).
 //   - It leaves each ISR that has min.insync.replicas members without it, and the leaders do not add it again.
-//   - It gives up the leadership of the quorum.
+//   - It transfers the leadership of the quorum.
 //
 // None of this can lose a committed record or leave a partition without a leader. A node passes through these states:
 //
@@ -60,7 +60,8 @@ func (c *Core) AlterDemotion(now time.Time, req operations.DemotionRequest) Resu
 	case req.Cancel && isDemoted:
 		records = c.endDemotion(now, id, "an operator has canceled it")
 	case !req.Cancel && d.Cause != operations.CauseManual:
-		records = c.demote(now, Finding{Node: id, Cause: operations.CauseManual, Detail: "an operator has requested it"})
+		manual := Finding{Node: id, Cause: operations.CauseManual, Detail: "an operator has requested it"}
+		records = c.demote(now, manual)
 	}
 	return Result{Records: records, Response: operations.DemotionChange{
 		NodeID:    req.NodeID,
@@ -164,9 +165,14 @@ func (c *Core) reasonToEndDemotion(now time.Time, id kafka.NodeID) string {
 // avoidDemotedBrokers returns the records that elect other leaders in place of demoted brokers, and remove these
 // brokers from the ISRs that do not need them.
 func (c *Core) avoidDemotedBrokers() (records []metadata.Record) {
+	var affected []topicPartition
+	for _, id := range c.image.DemotedNodes() {
+		sharesISR := func(p topicPartition) bool { return len(p.ISR) > 1 && slices.Contains(p.ISR, id) }
+		affected = append(affected, c.replicasWhere(id, sharesISR)...)
+	}
 	// A partition is listed once for each of its demoted replicas.
 	isSame := func(a, b topicPartition) bool { return a.topic == b.topic && a.id == b.id }
-	for _, partition := range slices.CompactFunc(c.partitionsOf(roleSharesISR, c.image.DemotedNodes()...), isSame) {
+	for _, partition := range slices.CompactFunc(sortPartitions(affected), isSame) {
 		p := c.newPartitionChange(partition.topic, partition.id, partition.Partition)
 		leader, _ := p.electLeader()
 		// Other leaders would add the replica again with its next fetch.

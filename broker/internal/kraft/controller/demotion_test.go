@@ -239,8 +239,8 @@ func TestBrokenLinkIsBypassed(t *testing.T) {
 
 func TestDemotedBrokerIsNotFencedAtTheCostOfAnUncleanElection(t *testing.T) {
 	for unclean, wantFenced := range map[bool]bool{true: false, false: true} {
-		b := withDemotableBrokers(t,
-			fmt.Sprintf(`{"Name": "unclean.leader.election.enable", "Value": "%t"}`, unclean), "[1, 2, 3]")
+		b := withDemotableBrokers(t, fmt.Sprintf(`{"Name": "min.insync.replicas", "Value": "1"},
+			{"Name": "unclean.leader.election.enable", "Value": "%t"}`, unclean), "[1, 2, 3]")
 		b.setISR(t, 0, "1")
 		b.diagnoseSick(operations.CauseDisk, 1)
 		b.heartbeat(1, func(req *kmsg.BrokerHeartbeatRequest) { req.WantFence = true })

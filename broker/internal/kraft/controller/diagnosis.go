@@ -63,7 +63,8 @@ func (c *Core) ApplyDiagnosis(now time.Time, d Diagnosis) Result {
 	if obstacle := c.obstacleToAction(d); obstacle != "" {
 		var symptoms []string
 		for _, f := range undemoted {
-			symptoms = append(symptoms, fmt.Sprintf("node %d is not demoted, because %s: %s", f.Node, obstacle, f.Detail))
+			symptoms = append(symptoms,
+				fmt.Sprintf("node %d is not demoted, because %s: %s", f.Node, obstacle, f.Detail))
 		}
 		for _, l := range d.BrokenLinks {
 			symptoms = append(symptoms, l.Detail)

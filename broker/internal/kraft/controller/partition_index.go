@@ -25,8 +25,6 @@ const (
 	// roleOutOfSync is a replica outside the ISR that has a leader to copy from, and that no reassignment adds or
 	// removes.
 	roleOutOfSync
-	// roleSharesISR is a member of an ISR that has other members too.
-	roleSharesISR
 	// roleRemoving is a replica that a reassignment is removing.
 	roleRemoving
 
@@ -60,7 +58,6 @@ func rolesOf(broker kafka.NodeID, id int32, p *metadata.Partition) (roles roleSe
 		roleLeaderWithCandidates: leads && len(p.ELR)+len(p.LastKnownELR)+len(p.FormerISR) > 0,
 		roleLeaderless:           leaderless,
 		roleOutOfSync:            !inSync && !leaderless && !removing && !slices.Contains(p.AddingReplicas, broker),
-		roleSharesISR:            inSync && len(p.ISR) > 1,
 		roleRemoving:             removing,
 		roleAwaitsElection:       isFirst && !leads && (inSync || leaderless),
 		roleReassigning:          isFirst && p.IsReassigning(),

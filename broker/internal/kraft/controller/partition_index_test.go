@@ -20,6 +20,9 @@ func checkIndex(t *rapid.T, c *Core) {
 	}
 	for b := range c.image.Brokers() {
 		lagging := slices.Collect(c.image.LaggingReplicas(b.ID))
+		if c.image.IsDemoted(b.ID) {
+			lagging = nil // It is not expected to join the ISRs.
+		}
 		if got := c.isBrokerCaughtUp(b.ID); got != (b.IsActive() && len(lagging) == 0) {
 			t.Fatalf("broker %d is caught up: %t, but it lags in %v", b.ID, got, lagging)
 		}

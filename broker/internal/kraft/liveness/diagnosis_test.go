@@ -113,7 +113,7 @@ func TestDiagnosis(t *testing.T) {
 			e.reports[3].CPUs = 1
 			e.see(3, stalled, longStallTime, 1, 2)
 		}},
-		{"an even load excuses nobody", "3 replication", func(e *evidence) {
+		{"an even load excuses no broker", "3 replication", func(e *evidence) {
 			for _, r := range e.reports {
 				r.CPUs = 1
 			}

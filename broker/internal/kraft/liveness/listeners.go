@@ -38,7 +38,7 @@ type endpoint struct {
 }
 
 // listenerWatch finds the listeners of other brokers that have stopped being reachable. It keeps an idle connection to
-// each, so the kernel's keep-alive probes do the work and a healthy cluster pays nothing. It is safe for concurrent use.
+// each, so the kernel's keep-alive probes do the work. It is safe for concurrent use.
 type listenerWatch struct {
 	dial    func(ctx context.Context, network, address string) (net.Conn, error)
 	running sync.WaitGroup

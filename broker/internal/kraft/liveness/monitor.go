@@ -19,7 +19,8 @@ import (
 	"moldau.dev/moldau/internal/kafka/extension"
 )
 
-// Monitor holds the polls of the nodes on a controller. It runs the Detector and the diagnoses. It is safe for concurrent use.
+// Monitor holds the polls of the nodes on a controller. It runs the Detector and the diagnoses. It is safe for
+// concurrent use.
 type Monitor struct {
 	self    kafka.NodeID
 	quorum  *quorum.Quorum

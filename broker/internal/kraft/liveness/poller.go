@@ -36,8 +36,8 @@ type PollerOptions struct {
 	OnDemoted func(kafka.Offset)
 }
 
-// Poller keeps a poll of this node waiting at every other voter. It thereby responds to their probes, and sends them the
-// node's reports. It is safe for concurrent use.
+// Poller keeps a poll of this node waiting at every other voter. It thereby responds to their probes, and sends them
+// the node's reports. It is safe for concurrent use.
 type Poller struct {
 	o       PollerOptions
 	client  *peer.Client

@@ -101,7 +101,8 @@ func (s *Sampler) publish(symptoms []Symptom) {
 		if _, isKnown := slices.BinarySearchFunc(s.symptoms, symptom, compareSymptoms); !isKnown {
 			// Log on another goroutine, because the log may be a file on the disk that hangs.
 			go s.o.Logger.Warn("This node sees a symptom of a fault", "cause", symptom.Cause,
-				"detail", symptom.Describe(s.o.NodeID), "hint", "'moldau cluster health' shows what the controller does")
+				"detail", symptom.Describe(s.o.NodeID),
+				"hint", "'moldau cluster health' shows what the controller does")
 		}
 	}
 	s.symptoms = symptoms

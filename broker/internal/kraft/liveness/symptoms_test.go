@@ -60,11 +60,11 @@ func TestFollowerIsSlowBesideItsPeersAndItsPast(t *testing.T) {
 		before, after []loadreport.Follower
 		isSlow        bool
 	}{
-		"has become slow":       {pair(ms, ms), pair(ms, 100*ms), true},
-		"was always distant":    {pair(ms, 100*ms), pair(ms, 100*ms), false},
-		"all have become slow":  {pair(ms, ms), pair(50*ms, 100*ms), false},
-		"is still fast enough":  {pair(ms/10, ms/10), pair(ms/10, 10*ms), false},
-		"has nobody to compare": {pair(0, ms), pair(0, 100*ms), false},
+		"has become slow":      {pair(ms, ms), pair(ms, 100*ms), true},
+		"was always distant":   {pair(ms, 100*ms), pair(ms, 100*ms), false},
+		"all have become slow": {pair(ms, ms), pair(50*ms, 100*ms), false},
+		"is still fast enough": {pair(ms/10, ms/10), pair(ms/10, 10*ms), false},
+		"is the only follower": {pair(0, ms), pair(0, 100*ms), false},
 	} {
 		var h followerHistory
 		repeatSample(&h, time.Minute, test.before...)

@@ -3,6 +3,7 @@
 package nodes
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -19,11 +20,13 @@ import (
 )
 
 const (
-	// demotionBound is how long a hung disk or the broken links of one broker may block writes.
+	// demotionBound is how long the broken links of one broker may block writes.
 	demotionBound = 5 * time.Second
 	// bypassBound is the same for a single broken link, and slowBound for a slow broker.
 	bypassBound = 7 * time.Second
 	slowBound   = 10 * time.Second
+	// hungSyncBound applies to a disk that still completes writes.
+	hungSyncBound = 12 * time.Second
 )
 
 // runSick runs a test with the default settings, while producers write to each partition of the topic "t".
@@ -118,21 +121,23 @@ func TestSlowBrokerIsDemotedForAsLongAsItIsSlow(t *testing.T) {
 }
 
 func TestNodeWithAHungMetadataDiskIsDemotedAndRefusesClients(t *testing.T) {
-	runSick(t, "metadata log", "cbbb", func(c *livenessTest) {
-		victim := c.brokers[0]
+	runSick(t, "metadata log", "xxx", func(c *livenessTest) {
+		victim := c.otherBroker()
 		p, _ := victim.current()
-		unblock := make(chan struct{})
+		// Only syncs hang. A blocked write holds a sync.Mutex, and waiting for one stops the virtual clock.
+		hanging, unblock := context.WithCancel(c.ctx)
+		defer unblock()
 		p.files.SetHook(func(op faultfs.Op) {
 			if op.Kind == faultfs.Sync {
-				<-unblock
+				<-hanging.Done()
 			}
 		})
-		c.awaitWithin(demotionBound, isDemoted(victim, operations.CauseDisk))
+		c.awaitWithin(hungSyncBound, isDemoted(victim, operations.CauseDisk))
 		if took := c.timeUntilFenced(victim, true); took > 2*time.Second {
 			c.t.Errorf("fencing took %v", took)
 		}
 		c.expectWritable()
-		close(unblock)
+		unblock()
 		c.await((*cluster).leadsPreferred)
 	})
 }
@@ -149,8 +154,8 @@ func TestSingleBrokenLinkIsBypassedWithoutADemotion(t *testing.T) {
 }
 
 func TestFollowersThatWaitForManyBytesAreNotStalled(t *testing.T) {
-	patient := map[string]string{"replica.fetch.min.bytes": "1000000", "replica.fetch.wait.max.ms": "8000"}
-	runFrozen(t, "long poll", layout{roles: "cbbb", brokerProperties: patient}, func(_ *testing.T, c *livenessTest) {
+	waits := map[string]string{"replica.fetch.min.bytes": "1000000", "replica.fetch.wait.max.ms": "8000"}
+	runFrozen(t, "long poll", layout{roles: "cbbb", brokerProperties: waits}, func(_ *testing.T, c *livenessTest) {
 		c.client(0).Produce(c.ctx, &kgo.Record{Topic: "t"}, nil)
 		c.forbidDemotionFor(20 * time.Second)
 	})

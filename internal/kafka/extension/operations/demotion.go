@@ -46,7 +46,7 @@ const (
 	CauseSlow Cause = "slow"
 )
 
-// Demotion describes a node that gives up its leaderships, and leaves each ISR that does not need it (ADR 30).
+// Demotion describes a node that loses its leaderships, and leaves each ISR that does not need it (ADR 30).
 type Demotion struct {
 	NodeID int32 `json:"nodeId"`
 	Cause  Cause `json:"cause"`
