@@ -36,9 +36,10 @@ type Monitor struct {
 	// fencesFrozen is false if only the session timeout applies.
 	fencesFrozen bool
 
-	mu       sync.Mutex // Guards the fields below. The lock of inbound may be acquired while it is held.
-	detector *Detector
-	polls    map[kafka.NodeID]*latestPoll
+	mu        sync.Mutex // Guards the fields below. The lock of inbound may be acquired while it is held.
+	detector  *Detector
+	polls     map[kafka.NodeID]*latestPoll
+	demotions map[kafka.NodeID]seenDemotion
 }
 
 // latestPoll describes the latest poll of one node.
@@ -74,6 +75,7 @@ func NewMonitor(
 		stopped:      make(chan struct{}),
 		detector:     NewDetector(self, timeout),
 		polls:        map[kafka.NodeID]*latestPoll{},
+		demotions:    map[kafka.NodeID]seenDemotion{},
 	}
 }
 

@@ -52,11 +52,7 @@ func (m *Monitor) diagnoseOnce(ctx context.Context) (hasSymptoms bool) {
 	image := m.quorum.Metadata.Image()
 	m.mu.Lock()
 	for id := range involved {
-		request := probe{WantsReport: true}
-		if image.IsDemoted(id) {
-			request.DemotedOffset = image.Offset()
-		}
-		m.probeLocked(id, request)
+		m.probeLocked(id, probe{WantsReport: true, DemotedOffset: m.demotedOffsetLocked(image, id)})
 	}
 	m.mu.Unlock()
 	diagnosis := diagnose(reports, imageStates{image})
@@ -65,6 +61,26 @@ func (m *Monitor) diagnoseOnce(ctx context.Context) (hasSymptoms bool) {
 		return c.ApplyDiagnosis(now, diagnosis)
 	})
 	return true
+}
+
+// seenDemotion holds the metadata offset at which this controller has first seen the demotion with a start time.
+type seenDemotion struct {
+	started time.Time
+	offset  kafka.Offset
+}
+
+// demotedOffsetLocked returns the value for probe.DemotedOffset. It stays the same during one demotion, so that a node
+// which has applied its demotion may lag behind later metadata.
+func (m *Monitor) demotedOffsetLocked(image *metadata.Image, id kafka.NodeID) kafka.Offset {
+	d, isDemoted := image.Demotion(id)
+	if !isDemoted {
+		delete(m.demotions, id)
+		return 0
+	}
+	if seen, ok := m.demotions[id]; !ok || !seen.started.Equal(d.Started) {
+		m.demotions[id] = seenDemotion{started: d.Started, offset: image.Offset()}
+	}
+	return m.demotions[id].offset
 }
 
 // imageStates implements nodeStates.
