@@ -50,7 +50,7 @@ tagged     = $(2) -run '^($(shell grep -l '^//go:build $(1)' $(2:%=%/*_test.go) 
   dist dist-test vulncheck lint-workflows clean kubernetes helm-test upgrade-test store-test lake-test sql-conformance \
   ci-downloads database-test connect-test connect-java-test streams-test sql-test platform platform-long \
   platform-soak analysts-test arm64-test kafka-tests kafka-tests-quick kafka-tests-diskless run check budgets help-all \
-  race-compile recovery recovery-long
+  race-compile recovery recovery-long sick
 
 # $(call list,MARK) prints the targets whose comments start with MARK.
 list = grep -hE '^[a-z0-9-]+:.*$(1) ' $(MAKEFILE_LIST) | awk -F ':.*$(1) ' '{printf "  %-20s %s\n", $$1, $$2}'
@@ -320,8 +320,14 @@ crash: build $(NEEDJARS) ## inject ROUNDS kills and power failures under load; w
 cluster: build ## inject every fault ROUNDS times into clusters; writes docs/internals/reliability/cluster.md (root on Linux; see CONTRIBUTING.md)
 	test/interop/clients/run install java
 	test/interop/clients/run install python
-	$(E2E) -timeout 2h -parallel 3 ./test/faults/cluster $(BINARY) -clients $(CURDIR)/bin/clients \
+	$(E2E) -timeout 2h -parallel 3 ./test/faults/cluster -skip TestSickNode $(BINARY) -clients $(CURDIR)/bin/clients \
 	  -rounds $(or $(ROUNDS),1) -report $(CURDIR)/docs/internals/reliability/cluster.md $(CLUSTER)
+
+sick: build $(NEEDJARS) ## hang, cut off and slow down one node ROUNDS times, beside Apache Kafka; writes docs/internals/reliability/sick-brokers.md (root on Linux; see CONTRIBUTING.md)
+	test/interop/clients/run install java
+	test/interop/clients/run install python
+	$(WITHJARS) $(E2E) -timeout 2h -v ./test/faults/cluster -run TestSickNode $(BINARY) -clients $(CURDIR)/bin/clients \
+	  -rounds $(or $(ROUNDS),1) -sick-report $(CURDIR)/docs/internals/reliability/sick-brokers.md $(CLUSTER)
 
 cluster-secured: ## run the cluster test on three nodes with SASL_SSL, and then with mutual TLS
 	$(MAKE) cluster CLUSTER='-report= -run /3_nodes -security SASL_SSL $(CLUSTER)'

@@ -55,7 +55,9 @@ func (n *Node) WaitUntilSafeToStop(ctx context.Context) { n.server.WaitUntilSafe
 // directories as cleanly shut down. If moldau.shutdown.wait.ms is set, all this follows [Node.WaitUntilSafeToStop].
 //
 // If ctx ends first, Shutdown stops waiting for clients, and the error lists the steps that did not finish. The error
-// also includes [Node.Err]. Later calls wait for the first one and return the same result.
+// also includes [Node.Err]. If a disk hangs, Shutdown closes the Kafka ports and returns an error after a few seconds,
+// and the remaining steps run when the disk responds again. Later calls wait for the first one and return the same
+// result.
 func (n *Node) Shutdown(ctx context.Context) error { return n.server.Shutdown(ctx) }
 
 // Done returns a channel that is closed when Shutdown has finished or when a part of the node has failed. After a

@@ -66,6 +66,8 @@ type Probe struct {
 	ServiceURL func(service.Name) string
 	// AuthorizationDenials returns the number of operations that the authorizer has denied.
 	AuthorizationDenials func() int64
+	// Disks is the file system through which the node accesses its logs, and notices a disk that hangs.
+	Disks vfs.FS
 	// Components returns the subsystems of the node as a metrics.Sources. This package cannot name that type, because
 	// it is in broker/internal.
 	Components func() any

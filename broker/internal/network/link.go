@@ -14,7 +14,7 @@ import (
 // tlsLink, which wraps either of the two. If there is no data to read or no space to write, a link returns
 // errWouldBlock, and it wakes the connection when that may have changed.
 //
-// Only the goroutine that serves the connection may call the methods, except for schedule and interrupt.
+// Only the goroutine that serves the connection may call the methods, except for schedule, interrupt and abort.
 type link interface {
 	// read reads from the connection into b. If it returns errWouldBlock, the read may continue in the background, so
 	// the caller must not use b until a later call returns data or another error.
@@ -31,6 +31,8 @@ type link interface {
 	close()
 	// interrupt aborts any read or write that is blocked on the client.
 	interrupt()
+	// abort ends the stream for the client, even if the goroutine that serves the connection is blocked elsewhere.
+	abort()
 	// schedule arranges for a goroutine to serve the connection, by calling Conn.run until no work is left.
 	schedule()
 	// prepareToBlock must be called before an operation that may block. It lets another goroutine serve the other
@@ -171,6 +173,8 @@ func (b *blockingLink) close() {
 
 // interrupt sets a deadline in the past instead of calling Close, because Close may block on the client.
 func (b *blockingLink) interrupt() { _ = b.SetDeadline(time.Unix(1, 0)) }
+
+func (b *blockingLink) abort() { _ = b.Close() }
 
 // schedule also measures how long Go's scheduler takes to start serving a producer. Only the pollers can also see the
 // kernel's delays. An in-memory network is not measured, so that a simulation does not depend on real CPU time.

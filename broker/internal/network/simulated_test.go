@@ -145,5 +145,6 @@ func (s *simulatedLink) close() {
 }
 
 func (s *simulatedLink) interrupt()      {}
+func (s *simulatedLink) abort()          {}
 func (s *simulatedLink) schedule()       { go s.conn.runUntilIdle() }
 func (s *simulatedLink) prepareToBlock() {}

@@ -180,6 +180,14 @@ func (s *socket) close() {
 
 func (s *socket) interrupt() {} // The socket is non-blocking, so there is no read or write to interrupt.
 
+func (s *socket) abort() {
+	s.poller.mu.Lock()
+	defer s.poller.mu.Unlock()
+	if s.poller.sockets[s.id] == s { // Otherwise the descriptor may already belong to another file.
+		_ = unix.Shutdown(s.fd, unix.SHUT_RDWR)
+	}
+}
+
 func (s *socket) schedule() {
 	if !s.poller.schedule(s) {
 		go s.conn.runUntilIdle() // The poller has stopped, so serve the connection on its own goroutine.

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"context"
 	"slices"
 	"time"
 
@@ -26,13 +25,14 @@ func (s *sharedServer) failureDetectionTimeout() time.Duration {
 
 // startLiveness makes this node look for symptoms, report them to the controllers, and respond to their probes. It runs
 // late in the startup, because it needs the broker epoch. Until then, only the session timeout applies.
-func (n *Node) startLiveness() *liveness.Sampler {
+func (n *Node) startLiveness() {
 	s, m := n.shared, n.meta
 	sampling := liveness.SamplerOptions{
 		NodeID:          s.nodeID(),
 		Disks:           s.disks,
 		Image:           m.metadata.Image,
 		SilentListeners: func(time.Duration) []string { return nil },
+		Store:           s.storeWatch,
 		Dial:            s.cfg.Dial,
 		Logger:          s.logger,
 	}
@@ -42,10 +42,13 @@ func (n *Node) startLiveness() *liveness.Sampler {
 		Monitor:   m.monitor,
 		OnDemoted: func(kafka.Offset) {},
 	}
+	isolate := func([]liveness.Symptom) {}
 	if b := n.broker; b != nil {
 		s.mu.Lock()
-		sampling.SilentListeners = s.servers[api.Broker].SilentListeners
+		server := s.servers[api.Broker]
 		s.mu.Unlock()
+		isolate = func(symptoms []liveness.Symptom) { b.isolateHungDisks(server, symptoms) }
+		sampling.SilentListeners = server.SilentListeners
 		sampling.Followers = b.replicas.SampleFollowers
 		polling.OnDemoted = b.lifecycle.ExpectDemotion
 		if s.failureDetectionTimeout() > 0 {
@@ -61,14 +64,17 @@ func (n *Node) startLiveness() *liveness.Sampler {
 	}
 	poller := liveness.NewPoller(polling)
 	s.tasks.OnClose(poller.Close)
-	s.tasks.Go("sampling of symptoms", func(ctx context.Context) error {
-		sampler.Run(ctx, poller.NotifySymptoms)
-		return nil
+	n.sampler = sampler
+	n.stopSampler = sampler.Start(func(symptoms []liveness.Symptom) {
+		isolate(symptoms)
+		if len(symptoms) > 0 {
+			poller.NotifySymptoms()
+		}
 	})
+	s.tasks.OnClose(sampler.WatchOnlyDisks)
 	s.metrics.Attach(func(sources *metrics.Sources) { sources.Sampler = sampler })
 	m.metadata.Subscribe(func(*metadata.Delta, *metadata.Image) { poller.Follow(m.role.raft.Voters()) })
 	poller.Follow(m.role.raft.Voters())
-	return sampler
 }
 
 // demotesSickBroker reports whether a metadata change demotes a node other than self for a fault. Its clients may be

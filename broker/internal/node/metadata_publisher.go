@@ -56,9 +56,7 @@ func (f *metadataPublisher) attach(b *brokerServer) {
 	b.replicas.RemoveStrays(f.latest, f.removedReplicas)
 	// A topic's configuration may have changed since its logs were opened, because their recovery can take minutes.
 	for _, log := range b.logs.Logs() {
-		if c := f.shared.settings.Topic(log.TopicPartition().Topic); c != log.Config() && log.Offline() == nil {
-			log.UpdateConfig(c)
-		}
+		b.logs.RefreshConfig(log)
 	}
 	f.broker = b
 	f.removedReplicas = nil

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker/internal/base/loglimit"
+	"moldau.dev/moldau/broker/internal/kraft/liveness"
 	"moldau.dev/moldau/broker/internal/metrics/health"
 )
 
@@ -21,6 +22,9 @@ type Node struct {
 	controller *controllerServer
 	// broker is nil on a node without the broker role.
 	broker *brokerServer
+	// sampler is nil until the end of the startup. It runs until stopSampler is called, which is after the shutdown.
+	sampler     *liveness.Sampler
+	stopSampler func()
 
 	stopWait    sync.Once
 	shutdown    sync.Once
@@ -37,7 +41,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 		return nil, err
 	}
 	s := newSharedServer(resolved)
-	n := &Node{shared: s}
+	n := &Node{shared: s, stopSampler: func() {}}
 	starting, cancel := s.tasks.CancelOnFailure(ctx)
 	defer cancel()
 	if err := n.start(starting); err != nil {
@@ -82,7 +86,8 @@ func (n *Node) start(ctx context.Context) (err error) {
 		components.Lifecycle = n.broker.lifecycle
 		components.Logs = n.broker.logs
 	}
-	components.Symptoms = n.startLiveness().Symptoms
+	n.startLiveness()
+	components.Symptoms = n.sampler.Symptoms
 	components.NodeID = s.nodeID()
 	components.Image = m.metadata.Image
 	components.CatchUpError = n.enableSafeRestart().Check
@@ -99,7 +104,8 @@ func (n *Node) Shutdown(ctx context.Context) error {
 	n.shutdown.Do(func() {
 		n.WaitUntilSafeToStop(ctx)
 		n.shared.health.SetStopping()
-		n.shutdownErr = n.shared.tasks.Stop(ctx)
+		n.shutdownErr = n.stopParts(ctx)
+		n.stopSampler()
 	})
 	return n.shutdownErr
 }

@@ -13,6 +13,7 @@ import (
 	"moldau.dev/moldau/broker/internal/api"
 	"moldau.dev/moldau/broker/internal/base/diskwatch"
 	"moldau.dev/moldau/broker/internal/base/loggers"
+	"moldau.dev/moldau/broker/internal/base/storewatch"
 	"moldau.dev/moldau/broker/internal/base/supervisor"
 	"moldau.dev/moldau/broker/internal/coordinator/share"
 	"moldau.dev/moldau/broker/internal/kraft/loader"
@@ -70,10 +71,11 @@ type sharedServer struct {
 	// The start method initializes the following fields in the order of their declaration.
 	keyring *certs.Keyring
 	logins  *authn.Logins
-	// store and layout are nil unless the node is a broker with an object store.
-	store  objstore.Store
-	layout layout.Layout
-	dirs   *logdirs.Dirs
+	// store, storeWatch and layout are nil unless the node is a broker with an object store.
+	store      objstore.Store
+	storeWatch *storewatch.Store
+	layout     layout.Layout
+	dirs       *logdirs.Dirs
 	// audit is nil if the node keeps no audit trail.
 	audit *audit.Trail
 	// unverifiedUserWarning logs once that the audit trail names a user whom any client could have named.
@@ -346,6 +348,7 @@ func (s *sharedServer) probe() nodehooks.Probe {
 		Listeners:  advertised,
 		Restored:   s.restored,
 		ServiceURL: s.gateway.ServiceURL,
+		Disks:      s.disks,
 		AuthorizationDenials: func() int64 {
 			_, _, denied := s.authorizer.Stats()
 			return denied

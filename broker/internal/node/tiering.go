@@ -12,6 +12,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/api/request"
 	"moldau.dev/moldau/broker/internal/base/loggers"
+	"moldau.dev/moldau/broker/internal/base/storewatch"
 	"moldau.dev/moldau/broker/internal/kraft/channel"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/metrics"
@@ -33,6 +34,8 @@ func (s *sharedServer) openStore(context.Context) (err error) {
 		if s.layout, s.store, err = layout.Open(b.Store, s.cfg.hooks.FS, s.cfg.hooks.OpenStore); err != nil {
 			return &classifiedError{ErrInvalidConfig, err}
 		}
+		s.storeWatch = storewatch.New(s.store)
+		s.store = s.storeWatch
 	}
 	return nil
 }

@@ -120,6 +120,9 @@ func (r *Replica) checkAppend(epoch kafka.LeaderEpoch, acks Acks) (kafka.LeaderE
 	if epoch != kafka.NoLeaderEpoch && epoch != current {
 		return epoch, kerr.NotLeaderForPartition
 	}
+	if err := r.checkDisk(); err != nil {
+		return epoch, err
+	}
 	if acks == AcksAll {
 		return current, r.core.CheckEnoughReplicas(r.Log().Config().MinInSyncReplicas)
 	}

@@ -465,6 +465,10 @@ func (r *Replica) readRecords(params *FetchParams, w *FetchPartition, left int, 
 	if err != nil || f.Diverging || f.Redirected {
 		return f, err
 	}
+	// A follower may still get the records from the page cache, and can then replace this leader.
+	if err := r.checkDisk(); err != nil && !params.fromFollower() {
+		return FetchResult{}, err
+	}
 	maxBytes := min(left, w.MaxBytes)
 	if params.readsRemote() {
 		err = r.readForConsumer(&f, RemoteRead{

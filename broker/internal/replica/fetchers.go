@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"context"
 	"fmt"
 	"math"
 	"sync"
@@ -49,7 +50,8 @@ type fetcherID struct {
 	number int
 }
 
-// moveFetcher is the number of the fetcher for the replicas that a move of the controller is adding.
+// moveFetcher is the number of the fetcher for the replicas that a move of the controller is adding. The lower numbers
+// belong to spare fetchers.
 const moveFetcher = -1
 
 func newFetchers(m *Manager) *fetchers {
@@ -63,6 +65,10 @@ func newFetchers(m *Manager) *fetchers {
 
 // fetcherFor returns the fetcher for a replica and creates it if necessary. It returns nil if fetching is disabled or
 // has stopped.
+//
+// A fetcher that appends to a hung disk makes no progress with its other partitions. While n disks hang, the replicas
+// of the other disks therefore use the nth spare fetcher. Those of a hung disk keep their usual one, so that its
+// unfinished append or truncation is not overtaken.
 func (f *fetchers) fetcherFor(leader kafka.NodeID, r *Replica) *replicaFetcher {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -74,6 +80,9 @@ func (f *fetchers) fetcherFor(leader kafka.NodeID, r *Replica) *replicaFetcher {
 	id := fetcherID{leader: leader, number: int(uint32(31*jdk.HashCode(tp.Topic)+tp.Partition) % uint32(f.perLeader))}
 	if r.ownCatchUp() != nil {
 		id.number = moveFetcher
+	}
+	if hung, _ := f.manager.options.Logs.CountHungDirs(); hung > 0 && !r.Log().IsHung() {
+		id.number = moveFetcher - hung
 	}
 	if f.clients[id.number] == nil {
 		options.ClientID = fmt.Sprintf("broker-%d-fetcher-%d", f.manager.options.NodeID, id.number)
@@ -133,9 +142,28 @@ func (m *Manager) SetFetchers(number int) {
 	same := m.fetchers.perLeader == number
 	m.fetchers.perLeader = number
 	m.fetchers.mu.Unlock()
-	if same {
-		return
+	if !same {
+		m.reassignFetchersLocked()
 	}
+}
+
+// runFetcherReassignments reassigns the replicas to the fetchers whenever a disk begins or ceases to hang, until ctx is
+// done.
+func (m *Manager) runFetcherReassignments(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-m.hangsChanged:
+		}
+		m.applyMu.Lock()
+		m.reassignFetchersLocked()
+		m.applyMu.Unlock()
+	}
+}
+
+// reassignFetchersLocked moves each replica to the fetcher that fetcherFor now returns. The caller must hold m.applyMu.
+func (m *Manager) reassignFetchersLocked() {
 	for _, r := range m.Replicas() {
 		if r.fetcher != nil {
 			r.mu.RLock()

@@ -31,6 +31,9 @@ func (r *Replica) follow(registration partition.Registration) {
 	}
 }
 
+// stopFetching removes the replica from its fetcher. The caller must hold Manager.applyMu.
+func (r *Replica) stopFetching() { r.follow(partition.Registration{Leader: kafka.NoNode}) }
+
 // MaxLag returns the largest Lag of all replicas on this node.
 func (m *Manager) MaxLag() int64 {
 	lag := int64(0)

@@ -71,7 +71,10 @@ func (m *Manager) openLog(
 func (m *Manager) reportOfflineAsLost(ctx context.Context) {
 	image, self := m.Image(), m.options.NodeID
 	lost := kmsg.AssignReplicasToDirsRequestDirectory{ID: kafka.LostDirectory}
-	for tp := range m.offline.all() {
+	for tp, state := range m.offline.all() {
+		if state.isPostponed {
+			continue
+		}
 		p := image.Partition(tp)
 		if p == nil || len(p.Replicas) == 1 || !isRequiredOrElectable(p, self) || len(lost.Topics) == maxAssignments {
 			continue

@@ -83,11 +83,14 @@ type Manager struct {
 
 	assignments *dirAssignments
 	offline     *offlinePartitions
+	postponed   postponedWork
 	reports     logReports
 	lossless    losslessMarks
 	fetchers    *fetchers
 	throttles   throttles
 	moves       *moves
+	// hangsChanged wakes runFetcherReassignments.
+	hangsChanged wakeSignal
 }
 
 // New returns a Manager without replicas.
@@ -105,6 +108,8 @@ func New(options Options) *Manager {
 		offline:     newOfflinePartitions(),
 		lossless:    losslessMarks{newWorkQueue[struct{}]()},
 		moves:       newMoves(),
+
+		hangsChanged: newWakeSignal(),
 		throttles: throttles{
 			leader:       newThrottle(options.ReplicationWindows),
 			follower:     newThrottle(options.ReplicationWindows),
@@ -130,6 +135,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	group.Go(func() error { return m.runOfflineRetries(ctx) })
 	group.Go(func() error { return m.runMoves(ctx) })
 	group.Go(func() error { return m.runLosslessMarks(ctx) })
+	group.Go(func() error { return m.runFetcherReassignments(ctx) })
 	err := group.Wait()
 	m.fetchers.close()
 	return err
@@ -144,10 +150,10 @@ func (m *Manager) Image() *metadata.Image { return atomicptr.Load(&m.image) }
 // yet hosted here, UNKNOWN_TOPIC_OR_PARTITION if it does not exist, and KAFKA_STORAGE_ERROR if its log or log directory
 // is offline.
 func (m *Manager) Replica(tp kafka.TopicPartition) (*Replica, error) {
-	reading := m.mu.RLock()
-	r, ok := m.replicas[tp]
-	reading.RUnlock()
+	r, ok := m.lookUp(tp)
 	switch {
+	case ok && r.isSuspended.Load():
+		return nil, errDiskHangs
 	case ok:
 		if err := r.Log().Offline(); err != nil {
 			return nil, err
@@ -160,6 +166,13 @@ func (m *Manager) Replica(tp kafka.TopicPartition) (*Replica, error) {
 	default:
 		return nil, kerr.NotLeaderForPartition
 	}
+}
+
+func (m *Manager) lookUp(tp kafka.TopicPartition) (*Replica, bool) {
+	reading := m.mu.RLock()
+	r, ok := m.replicas[tp]
+	reading.RUnlock()
+	return r, ok
 }
 
 // Replicas returns all replicas of this node, in no particular order.
@@ -304,12 +317,15 @@ func (m *Manager) applyPartition(topic *metadata.Topic, id int32, isNew bool, wa
 		m.assignments.add(r)
 	}
 	m.updateOfflineState(tp, isNew, err)
-	if err != nil {
+	switch {
+	case isDiskHang(err):
+		m.reports.remove(logreport.Key{TopicID: topic.ID, Partition: id})
+	case err != nil:
 		m.reportOffline(tp, topic.ID, p)
-		return
+	default:
+		m.reportLog(r, p)
+		m.lossless.enqueueIfStale(r)
 	}
-	m.reportLog(r, p)
-	m.lossless.enqueueIfStale(r)
 }
 
 func registrationOf(p *metadata.Partition) partition.Registration {
@@ -328,17 +344,20 @@ func registrationOf(p *metadata.Partition) partition.Registration {
 func (m *Manager) getOrCreateReplica(
 	tp kafka.TopicPartition, topicID kafka.UUID, p *metadata.Partition, isNew bool,
 ) (*Replica, error) {
-	reading := m.mu.RLock()
-	r, ok := m.replicas[tp]
-	reading.RUnlock()
-	if ok {
+	if r, ok := m.lookUp(tp); ok {
 		return r, nil
 	}
-	log, err := m.openLog(tp, topicID, p, isNew)
+	if err := m.finishDeletion(tp); err != nil {
+		return nil, err
+	}
+	log, err := awaitDisk(m, diskCall{partition: tp, isExclusive: true}, func() (*storage.Log, error) {
+		return m.openLog(tp, topicID, p, isNew)
+	})
 	if err != nil {
 		return nil, err
 	}
-	r = &Replica{manager: m, topicID: topicID, core: partition.New(m.options.NodeID)}
+	m.options.Logs.RefreshConfig(log) // An abandoned call may have created the log long ago.
+	r := &Replica{manager: m, topicID: topicID, core: partition.New(m.options.NodeID)}
 	atomicptr.Store(&r.log, log)
 	atomicptr.Store(&r.currentRules, &kafkaRules)
 	r.lastLogStart.Store(int64(log.LogStartOffset()))
@@ -359,7 +378,7 @@ func (m *Manager) getOrCreateReplica(
 
 // removeReplica stops hosting a partition and deletes its log.
 func (m *Manager) removeReplica(tp kafka.TopicPartition, topicID kafka.UUID) {
-	m.offline.set(tp, false, false)
+	last, _ := m.offline.remove(tp)
 	m.reports.remove(logreport.Key{TopicID: topicID, Partition: tp.Partition})
 	m.mu.Lock()
 	r, ok := m.replicas[tp]
@@ -372,15 +391,14 @@ func (m *Manager) removeReplica(tp kafka.TopicPartition, topicID kafka.UUID) {
 	switch log, onDisk := m.options.Logs.Log(tp); {
 	case ok && r.topicID == topicID:
 		r.retire()
+	case !ok && last.isPostponed: // An abandoned call may still create the log.
 	case ok || !onDisk || log.Damage() == nil || !log.MatchesTopicID(topicID):
 		// There is nothing to delete, because this node has neither a Replica nor a damaged log with this topic ID. A
 		// damaged log has no Replica, so it must be checked separately.
 		return
 	}
-	if err := m.options.Logs.Delete(tp); err != nil {
-		m.options.Logger.Error("Failed to delete the log of a removed partition",
-			"partition", tp.String(), "error", err)
-	}
+	m.postponed.scheduleDeletion(tp, topicID)
+	_ = m.finishDeletion(tp) // It is retried.
 }
 
 // RemoveStrays removes the logs on disk that the cluster metadata does not assign to this node.
@@ -436,7 +454,7 @@ func (m *Manager) replicasOf(topics []string) (replicas []*Replica) {
 			if !p.HasReplica(m.options.NodeID) {
 				continue
 			}
-			if r, err := m.Replica(kafka.TopicPartition{Topic: name, Partition: id}); err == nil {
+			if r, ok := m.lookUp(kafka.TopicPartition{Topic: name, Partition: id}); ok && r.Log().Offline() == nil {
 				replicas = append(replicas, r)
 			}
 		}

@@ -34,6 +34,8 @@ type Replica struct {
 	tierStart atomicptr.Of[kafka.LeaderEpoch]
 	// currentRules holds the rules of the current leader epoch. It is stored with mu held.
 	currentRules atomicptr.Of[epochRules]
+	// isSuspended is true from a call of suspend until the next successful update.
+	isSuspended atomic.Bool
 	// reroutedAt is the Unix time in milliseconds of the last call of markRerouted, or 0.
 	reroutedAt atomic.Int64
 	// lag is the number of offsets by which the log is behind the leader's high watermark.
@@ -94,11 +96,22 @@ func (r *Replica) Hold(holder storage.Holder, from kafka.Offset) {
 	r.Log().Hold(holder, from)
 }
 
-// fence makes the log reject writes from leader epochs older than the given epoch.
-func (r *Replica) fence(epoch kafka.LeaderEpoch) {
-	r.writeMu.RLock()
-	defer r.writeMu.RUnlock()
-	r.Log().Follow(epoch)
+// changeEpoch returns the results of change, which starts a leader epoch in the log. It returns errDiskHangs if the
+// log's disk does not respond.
+func (r *Replica) changeEpoch(change func(*storage.Log) (kafka.Offset, error)) (kafka.Offset, error) {
+	return awaitDisk(r.manager, diskCall{partition: r.TopicPartition(), log: r.Log()}, func() (kafka.Offset, error) {
+		r.writeMu.RLock()
+		defer r.writeMu.RUnlock()
+		return change(r.Log())
+	})
+}
+
+// fence makes the log reject writes from leader epochs older than the given epoch, and returns the log end offset.
+func (r *Replica) fence(epoch kafka.LeaderEpoch) (end kafka.Offset, err error) {
+	return r.changeEpoch(func(log *storage.Log) (kafka.Offset, error) {
+		log.Follow(epoch)
+		return log.LogEndOffset(), nil
+	})
 }
 
 // Leadership returns the current leader and leader epoch, and reports whether this node is the leader.
@@ -184,6 +197,9 @@ func (r *Replica) update(registration partition.Registration, now time.Time, wak
 	}
 	rules := epochRulesOf(r.manager.Image(), r.TopicPartition())
 	end, err := r.beginEpoch(registration, rules)
+	if isDiskHang(err) {
+		r.suspend(wakeups)
+	}
 	if err != nil {
 		return err
 	}
@@ -197,6 +213,7 @@ func (r *Replica) update(registration partition.Registration, now time.Time, wak
 	held := r.core.IsHeld()
 	r.manager.isr.add(r, r.core.ProposeRecovered())
 	r.mu.Unlock()
+	r.isSuspended.Store(false)
 	if held {
 		r.manager.tier.Wake()
 	}
@@ -214,23 +231,23 @@ func (r *Replica) beginEpoch(registration partition.Registration, rules *epochRu
 	r.mu.RUnlock()
 	switch {
 	case begins && registration.Leader == r.manager.options.NodeID:
-		r.writeMu.RLock()
-		defer r.writeMu.RUnlock()
-		return rules.lead(r.Log(), registration.LeaderEpoch, r.manager.Image())
+		image := r.manager.Image()
+		return r.changeEpoch(func(log *storage.Log) (kafka.Offset, error) {
+			return rules.lead(log, registration.LeaderEpoch, image)
+		})
 	case begins:
-		r.fence(registration.LeaderEpoch)
+		return r.fence(registration.LeaderEpoch)
+	default:
+		return r.Log().LogEndOffset(), nil
 	}
-	return r.Log().LogEndOffset(), nil
 }
 
 // retire takes the replica out of service after its partition was deleted or reassigned, and completes all requests
 // that wait for it.
 func (r *Replica) retire() {
-	if r.fetcher != nil {
-		r.fetcher.unfollow(r)
-	}
+	r.stopFetching()
 	_, epoch, _ := r.Leadership()
-	r.fence(epoch + 1)
+	_, _ = r.fence(epoch + 1) // If the disk hangs, the log's deletion stops the appends later.
 	r.mu.Lock()
 	r.core.Retire()
 	r.mu.Unlock()

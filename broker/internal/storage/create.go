@@ -265,6 +265,9 @@ func (d *logDir) isBetterForNewLog(other *logDir) bool {
 	if cordoned := d.cordoned.Load(); cordoned != other.cordoned.Load() {
 		return !cordoned
 	}
+	if isHung := d.isHung.Load(); isHung != other.isHung.Load() {
+		return !isHung
+	}
 	return d.count < other.count
 }
 

@@ -75,6 +75,8 @@ type logDir struct {
 
 	// cordoned indicates that the directory is listed in cordoned.log.dirs.
 	cordoned atomic.Bool
+	// isHung is set by Manager.SetHungDirs.
+	isHung atomic.Bool
 
 	failure atomicptr.Of[dirFailure]
 	onFail  func(d *logDir, err error)

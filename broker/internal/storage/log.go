@@ -102,6 +102,9 @@ type Log struct {
 	// retentionRequested indicates that retention should run for this log without waiting for the next periodic check.
 	retentionRequested atomic.Bool
 
+	// numProducers is the last result of NumProducers.
+	numProducers atomic.Int32
+
 	commit groupCommit
 
 	// checkpointed, checkpointedStart and checkpointedCleaned are the recovery point, log start offset and cleaner

@@ -477,6 +477,13 @@ func (m *Manager) Log(tp kafka.TopicPartition) (*Log, bool) {
 	return l, ok
 }
 
+// RefreshConfig applies the current result of Options.ConfigFor to a log.
+func (m *Manager) RefreshConfig(l *Log) {
+	if c := m.opts.ConfigFor(l.tp.Topic); c != l.Config() && l.Offline() == nil {
+		l.UpdateConfig(c)
+	}
+}
+
 // Logs returns all logs in unspecified order.
 func (m *Manager) Logs() []*Log {
 	m.mu.RLock()

@@ -40,10 +40,13 @@ func (m *Manager) FlushTimes() histogram.Snapshot { return m.env.flushes.Snapsho
 func (l *Log) NumSegments() int { return len(l.segmentList()) }
 
 // NumProducers returns the number of producers in the log's producer state.
+// It does not wait for a write, and repeats its last result during one.
 func (l *Log) NumProducers() int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.producers.Len()
+	if l.mu.TryLock() {
+		l.numProducers.Store(int32(l.producers.Len()))
+		l.mu.Unlock()
+	}
+	return int(l.numProducers.Load())
 }
 
 // TimestampAt returns the timestamp, in Unix milliseconds, of the batch that contains offset, or of the next batch if

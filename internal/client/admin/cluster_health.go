@@ -235,7 +235,8 @@ func (cl *Client) readDemotions(ctx context.Context, o *overview) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, electionTime)
 	defer cancel()
-	if o.Demotions, o.DemotionsErr = cl.Demotions(ctx); errors.Is(o.DemotionsErr, rpc.ErrUnsupported) {
+	o.Demotions, o.DemotionsErr = cl.Demotions(ctx)
+	if errors.Is(o.DemotionsErr, rpc.ErrUnsupported) {
 		o.DemotionsErr = nil
 	}
 }

@@ -38,7 +38,7 @@ var libraries = []struct {
 	start  func(*cluster, *tracker) client
 }{
 	{"franz-go", 200, func(c *cluster, w *tracker) client {
-		return consume(c.connect(
+		return consume(c.connectLibrary(
 			kgo.WithLogger(kgo.BasicLogger(newLog(c.t, w.name), kgo.LogLevelInfo, func() string {
 				return time.Now().Format("15:04:05.000 ")
 			})),
@@ -71,6 +71,16 @@ func (c *cluster) connect(opts ...kgo.Opt) *kgo.Client {
 		kgo.ProduceRequestTimeout(requestTimeout / 2),
 	}, c.secured.options, opts)...)
 	must.OK(c.t, err)
+	c.t.Cleanup(cl.Close)
+	return cl
+}
+
+// connectLibrary is like connect, but uses the default timeouts in a cluster with isProduction.
+func (c *cluster) connectLibrary(opts ...kgo.Opt) *kgo.Client {
+	if !c.isProduction {
+		return c.connect(opts...)
+	}
+	cl := must.Get(kgo.NewClient(append(opts, kgo.SeedBrokers(c.bootstrap()...))...))(c.t)
 	c.t.Cleanup(cl.Close)
 	return cl
 }
@@ -117,8 +127,8 @@ func (f *franz) close() {
 }
 
 // program is a client written in another language that runs as a child process. Its arguments are the bootstrap
-// servers, requestTimeout in milliseconds, and the topics. It reads lines of the first form below and writes lines of
-// the other two forms. Any other output is an error.
+// servers, requestTimeout in milliseconds or 0 for the library's defaults, and the topics. It reads lines of the first
+// form below and writes lines of the other two forms. Any other output is an error.
 //
 //	TICKET RECORD
 //	acked TICKET OFFSET
@@ -134,8 +144,11 @@ type program struct {
 
 func startProgram(c *cluster, w *tracker, name string, args ...string) *program {
 	ctx, kill := context.WithCancel(c.t.Context())
-	args = slices.Concat(args, []string{strings.Join(c.bootstrap(), ","), fmt.Sprint(requestTimeout.Milliseconds())},
-		topicNames())
+	timeout := fmt.Sprint(requestTimeout.Milliseconds())
+	if c.isProduction {
+		timeout = "0"
+	}
+	args = slices.Concat(args, []string{strings.Join(c.bootstrap(), ","), timeout}, topicNames())
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Env = append(cmd.Environ(), c.secured.environ...)
 	cmd.Stderr = newLog(c.t, w.name)

@@ -58,7 +58,7 @@ func reexecInNamespaces() error {
 	if os.Geteuid() != 0 {
 		return os.ErrPermission
 	}
-	args := []string{unshare, "--net", "--mount", "--pid", "--kill-child", "--mount-proc"}
+	args := []string{unshare, "--net", "--mount", "--pid", "--kill-child=TERM", "--mount-proc"}
 	return syscall.Exec(unshare, append(args, os.Args...), append(os.Environ(), inNamespacesEnv+"=1"))
 }
 
@@ -83,7 +83,7 @@ func TestClusterLosesNoDataUnderFaults(t *testing.T) {
 	for i, s := range topologies {
 		t.Run(s.String(), func(t *testing.T) {
 			t.Parallel()
-			injectFaults(startCluster(t, i, s, shortTimeouts), &results[i])
+			injectFaults(startCluster(t, i, s, options{timeouts: shortTimeouts}), &results[i])
 		})
 	}
 }

@@ -102,7 +102,7 @@ var faults = []fault{
 	{"slow disk", "Each write and sync on one node first takes 100 ms and then hangs.", func(c *cluster) {
 		n := c.randomVictim()
 		for _, delay := range []time.Duration{100 * time.Millisecond, waitTimeout} {
-			end := c.delayDisk(n, "pwrite64,pwritev,fsync,fdatasync", delay)
+			end := c.delayDisk(n, diskCalls, delay)
 			time.Sleep(sessionTimeout)
 			end()
 		}
@@ -170,6 +170,10 @@ func (c *cluster) cut(from, to []*node, match string) {
 
 func (c *cluster) reconnectAfter(d time.Duration) {
 	time.Sleep(d)
+	c.reconnect()
+}
+
+func (c *cluster) reconnect() {
 	for _, n := range c.nodes {
 		n.clearDropRules()
 	}

@@ -26,7 +26,7 @@ func TestPartitionsOfALostMachineAcceptWritesSoon(t *testing.T) {
 		return // The producer below uses its own dialer, without TLS.
 	}
 	prepareNamespaces(t)
-	c := startCluster(t, len(topologies), topology{nodes: 3, voters: 3}, nil)
+	c := startCluster(t, len(topologies), topology{nodes: 3, voters: 3}, options{})
 	c.createTopic("t", nil)
 	for range *rounds {
 		for _, role := range []string{"a broker", "the active controller"} {

@@ -26,6 +26,8 @@ const scratch = "/run"
 type host struct {
 	t              *testing.T
 	name, ip, disk string
+	// disks holds the mount points of all disks. The first is disk.
+	disks []string
 }
 
 // newHosts creates count hosts on a new bridge network, to which the test and the clients are also connected.
@@ -44,11 +46,16 @@ func newHosts(t *testing.T, network, count int) []*host {
 		run(t, "ip", "-n", name, "link", "set", "eth0", "up")
 		run(t, "ip", "-n", name, "link", "set", "lo", "up")
 		h.nft("add table ip faults; add chain ip faults in { type filter hook input priority 0; }")
-		run(t, "mkfs.ext4", "-q", "-m", "0", h.disk+".image", "2G")
-		run(t, "mount", "-o", "loop,X-mount.mkdir", h.disk+".image", h.disk)
+		h.addDisk(h.disk)
 		hosts = append(hosts, h)
 	}
 	return hosts
+}
+
+func (h *host) addDisk(mountPoint string) {
+	run(h.t, "mkfs.ext4", "-q", "-m", "0", mountPoint+".image", "2G")
+	run(h.t, "mount", "-o", "loop,X-mount.mkdir", mountPoint+".image", mountPoint)
+	h.disks = append(h.disks, mountPoint)
 }
 
 // inNamespace returns a command line that runs command in the host's network namespace.
@@ -85,8 +92,11 @@ func (h *host) fill() (free func()) {
 	return func() { must.OK(h.t, os.Remove(path)) }
 }
 
-// delayDisk uses strace to delay the given system calls of a node. A frozen file system or a cgroup would also work,
-// but would outlive a killed test.
+// diskCalls are the system calls with which Moldau writes to its logs.
+const diskCalls = "pwrite64,pwritev,fsync,fdatasync"
+
+// delayDisk uses strace to delay the given system calls of a node. A cgroup would also work, but would outlive a killed
+// test.
 func (c *cluster) delayDisk(n *node, calls string, delay time.Duration) (end func()) {
 	c.logf("%s of %v take %v", calls, n, delay)
 	trace := n.disk + ".trace"

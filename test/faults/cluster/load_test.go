@@ -130,12 +130,9 @@ func (l *load) commit(ctx context.Context) {
 func (l *load) awaitProgress() {
 	var marks []counts
 	for _, w := range l.trackers {
-		marks = append(marks, w.sentSoFar())
+		marks = append(marks, w.nextRecords())
 	}
 	for i, w := range l.trackers {
-		for p := range marks[i] {
-			marks[i][p]++
-		}
 		l.c.eventually("new acknowledgements for "+w.name, func(context.Context) error { return w.ackedUpTo(marks[i]) })
 	}
 	l.transactions.awaitProgress()

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -18,11 +19,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/test/harness/apachekafka"
 	"moldau.dev/moldau/test/harness/moldau"
 )
 
 const (
-	brokerPort, controllerPort = 9092, 9093
+	brokerPort, controllerPort, replicationPort = 9092, 9093, 9094
+	clusterID                                   = "MoldauTestCluster0000Q"
 	// sessionTimeout is how long the cluster waits for an unresponsive broker or follower. It is shorter than the
 	// default so that the test runs faster.
 	sessionTimeout = 3 * time.Second
@@ -47,9 +50,18 @@ type cluster struct {
 	load   *load
 	topics int // topics is the number of topics created so far.
 
+	options
+	secured securitySettings
+}
+
+type options struct {
 	// timeouts holds the nodes' settings for failure detection.
 	timeouts []string
-	secured  securitySettings
+	// isProduction gives each node two disks and a listener for replication, and leaves the timeouts of the client
+	// libraries at their defaults.
+	isProduction bool
+	// kafka, if not nil, is the Apache Kafka that runs in place of Moldau. Its nodes cannot be restarted.
+	kafka *apachekafka.Install
 }
 
 type node struct {
@@ -63,9 +75,20 @@ type node struct {
 func (n *node) String() string { return fmt.Sprint("node ", n.id) }
 func (n *node) dir() string    { return filepath.Join(n.disk, "data") }
 
-func startCluster(t *testing.T, network int, s topology, timeouts []string) *cluster {
-	c := &cluster{t: t, timeouts: timeouts, rng: rand.New(rand.NewPCG(*seed, uint64(network)))}
+// dirs returns the log directories. The first is dir.
+func (n *node) dirs() (dirs []string) {
+	for _, disk := range n.disks {
+		dirs = append(dirs, filepath.Join(disk, "data"))
+	}
+	return dirs
+}
+
+func startCluster(t *testing.T, network int, s topology, o options) *cluster {
+	c := &cluster{t: t, options: o, rng: rand.New(rand.NewPCG(*seed, uint64(network)))}
 	for i, h := range newHosts(t, network, s.nodes) {
+		if o.isProduction {
+			h.addDisk(h.disk + "b")
+		}
 		c.nodes = append(c.nodes, &node{host: h, id: int32(i + 1), log: newLog(t, fmt.Sprint("node-", i+1))})
 	}
 	c.voters = c.nodes[:s.voters]
@@ -103,41 +126,71 @@ func newLog(t *testing.T, name string) *os.File {
 
 // launch starts nodes without waiting for them to become ready.
 func (c *cluster) launch(nodes ...*node) {
-	var voters []string
+	for _, n := range nodes {
+		if c.kafka != nil {
+			c.launchKafka(n)
+			continue
+		}
+		n.process = must.Get(moldau.Launch(moldau.Options{
+			Wrapper:   n.inNamespace(),
+			Binary:    *binary,
+			Dir:       strings.Join(n.dirs(), ","),
+			Log:       n.log,
+			Environ:   []string{"CLUSTER_ID=" + clusterID},
+			Overrides: c.settingsOf(n),
+		}))(c.t)
+	}
+}
+
+func (c *cluster) launchKafka(n *node) {
+	properties := map[string]string{}
+	for _, setting := range c.settingsOf(n) {
+		key, value, _ := strings.Cut(setting, "=")
+		properties[key] = value
+	}
+	kafka := must.Get(c.kafka.NewNode(apachekafka.Options{
+		LogDirs: n.dirs(), WorkDir: c.t.TempDir(), StaticVoters: true, Properties: properties,
+	}))(c.t)
+	must.OK(c.t, kafka.Format(c.t.Context(), clusterID, ""))
+	command := n.inNamespace(kafka.Command().Args...)
+	cmd := exec.Command(command[0], command[1:]...)
+	cmd.Stdout = n.log
+	n.process = must.Get(moldau.Run(cmd, n.log))(c.t)
+}
+
+// settingsOf returns the settings of a node in the form key=value.
+func (c *cluster) settingsOf(n *node) []string {
+	var voters, separateReplication []string
 	for _, n := range c.voters {
 		voters = append(voters, fmt.Sprintf("%d@%s:%d", n.id, n.ip, controllerPort))
 	}
-	for _, n := range nodes {
-		roles := "broker"
-		listeners := fmt.Sprintf("PLAINTEXT://%s:%d", n.ip, brokerPort)
-		if slices.Contains(c.voters, n) {
-			roles = "broker,controller"
-			listeners = fmt.Sprintf("%s,CONTROLLER://%s:%d", listeners, n.ip, controllerPort)
-		}
-		var err error
-		n.process, err = moldau.Launch(moldau.Options{
-			Wrapper: n.inNamespace(),
-			Binary:  *binary,
-			Dir:     n.dir(),
-			Log:     n.log,
-			Environ: []string{"CLUSTER_ID=MoldauTestCluster00001"},
-			Overrides: slices.Concat([]string{
-				fmt.Sprint("node.id=", n.id), "process.roles=" + roles, "listeners=" + listeners,
-				"controller.quorum.bootstrap.servers=", "controller.quorum.voters=" + strings.Join(voters, ","),
-				"min.insync.replicas=2", "offsets.topic.replication.factor=3", "offsets.topic.num.partitions=5",
-				"transaction.state.log.replication.factor=3", "transaction.state.log.min.isr=2",
-				"transaction.state.log.num.partitions=3",
-				"group.initial.rebalance.delay.ms=0", "auto.create.topics.enable=false", "log.cleaner.backoff.ms=1000",
-			}, c.timeouts, c.secured.nodes[n]),
-		})
-		must.OK(c.t, err)
+	roles := "broker"
+	listeners := fmt.Sprintf("PLAINTEXT://%s:%d", n.ip, brokerPort)
+	if slices.Contains(c.voters, n) {
+		roles = "broker,controller"
+		listeners = fmt.Sprintf("%s,CONTROLLER://%s:%d", listeners, n.ip, controllerPort)
 	}
+	if c.isProduction {
+		listeners = fmt.Sprintf("%s,REPLICATION://%s:%d", listeners, n.ip, replicationPort)
+		separateReplication = []string{
+			"inter.broker.listener.name=REPLICATION",
+			"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,REPLICATION:PLAINTEXT",
+		}
+	}
+	return slices.Concat([]string{
+		fmt.Sprint("node.id=", n.id), "process.roles=" + roles, "listeners=" + listeners,
+		"controller.quorum.bootstrap.servers=", "controller.quorum.voters=" + strings.Join(voters, ","),
+		"min.insync.replicas=2", "offsets.topic.replication.factor=3", "offsets.topic.num.partitions=5",
+		"transaction.state.log.replication.factor=3", "transaction.state.log.min.isr=2",
+		"transaction.state.log.num.partitions=3",
+		"group.initial.rebalance.delay.ms=0", "auto.create.topics.enable=false", "log.cleaner.backoff.ms=1000",
+	}, separateReplication, c.timeouts, c.secured.nodes[n])
 }
 
 func (c *cluster) awaitReady() {
 	c.eventually("all nodes to serve", func(context.Context) error {
 		for _, n := range c.nodes {
-			if n.process.Addr() == "" {
+			if n.process.Addr() == "" && c.kafka == nil {
 				return fmt.Errorf("%v is not ready", n)
 			}
 		}
@@ -222,9 +275,11 @@ func (c *cluster) randomVictim() *node {
 	return c.others(controller)[0]
 }
 
-func (c *cluster) bootstrap() []string {
+func (c *cluster) bootstrap() []string { return addressesOf(c.nodes) }
+
+func addressesOf(nodes []*node) []string {
 	var addresses []string
-	for _, n := range c.nodes {
+	for _, n := range nodes {
 		addresses = append(addresses, fmt.Sprintf("%s:%d", n.ip, brokerPort))
 	}
 	return addresses

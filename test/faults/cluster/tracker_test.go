@@ -94,6 +94,15 @@ func (w *tracker) sentSoFar() counts {
 	return maps.Clone(w.sent)
 }
 
+// nextRecords returns the counts that include the next record of each partition.
+func (w *tracker) nextRecords() counts {
+	next := w.sentSoFar()
+	for p := range next {
+		next[p]++
+	}
+	return next
+}
+
 func (w *tracker) ackedUpTo(want counts) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()

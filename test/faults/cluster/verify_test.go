@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"moldau.dev/moldau/internal/client/admin"
+	"moldau.dev/moldau/internal/kafka/extension/operations"
 	"moldau.dev/moldau/test/harness/history"
 )
 
@@ -29,6 +31,9 @@ func (c *cluster) awaitRecoveryAndVerify() (compared int64) {
 	replicas := c.awaitInSync()
 	c.load.pause()
 	c.load.verify()
+	if c.kafka != nil {
+		return 0
+	}
 	c.load.table.verify(replicas)
 	c.eventually("equal replicas", func(ctx context.Context) error {
 		compared = 0
@@ -53,12 +58,24 @@ func (c *cluster) awaitInSync() assignment {
 		for _, n := range c.nodes {
 			if err := c.checkInSync(ctx, n, replicas); err != nil {
 				_, electErr := c.admin.ElectLeaders(ctx, kadm.ElectPreferredReplica, nil)
-				return errors.Join(fmt.Errorf("%v: %w", n, err), electErr)
+				return errors.Join(fmt.Errorf("%v: %w", n, err), electErr, c.endDemotions(ctx))
 			}
 		}
 		return nil
 	})
 	return replicas
+}
+
+// endDemotions cancels all demotions, as an operator would after a repair. The relapses of a long test would otherwise
+// keep a node out of the ISRs for an hour.
+func (c *cluster) endDemotions(ctx context.Context) error {
+	operator := admin.New(c.client, admin.Options{})
+	status, err := operator.Demotions(ctx)
+	for _, d := range status.Demotions {
+		c.logf("node %d is demoted: %s", d.NodeID, d.Detail)
+		_, err = operator.AlterDemotion(ctx, operations.DemotionRequest{NodeID: d.NodeID, Cancel: true})
+	}
+	return err
 }
 
 // checkInSync checks that node n reports every partition as fully in sync and led by its preferred replica. It also
@@ -110,7 +127,7 @@ func (c *cluster) compareReplicas(ctx context.Context, p history.Partition, repl
 }
 
 func (n *node) segments(p history.Partition) ([]byte, error) {
-	files, err := filepath.Glob(filepath.Join(n.dir(), p.String(), "*.log"))
+	files, err := filepath.Glob(filepath.Join(n.disk+"*", "data", p.String(), "*.log"))
 	var all []byte
 	for _, file := range files {
 		segment, err := os.ReadFile(file)

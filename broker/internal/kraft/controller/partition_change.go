@@ -221,7 +221,8 @@ func (p *partitionChange) electLeader() (leader kafka.NodeID, unclean bool) {
 	if p.election == electPreferred && len(p.replicas) > 0 {
 		candidates = []kafka.NodeID{p.replicas[0], p.partition.Leader}
 	}
-	if leader = p.firstEligible(slices.Concat(candidates, p.replicas)); leader != kafka.NoNode {
+	leader = p.firstEligible(slices.Concat(candidates, p.replicas))
+	if leader != kafka.NoNode {
 		return leader, false
 	}
 	recovery := p.newRecovery()

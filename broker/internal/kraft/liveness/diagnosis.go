@@ -30,6 +30,10 @@ type Report struct {
 	Symptoms []Symptom `json:"symptoms,omitempty"`
 	// CPUs is the mean number of CPUs that the process has used in the last seconds.
 	CPUs float64 `json:"cpus"`
+	// Delay is the mean time by which its timers were late in the last seconds.
+	Delay time.Duration `json:"delay,omitempty"`
+	// ReachesStore is true if the object store has responded in the last seconds, and has not failed recently.
+	ReachesStore bool `json:"reachesStore,omitempty"`
 	// SilentListeners names the listeners that are ready to accept connections, but have had no traffic recently.
 	SilentListeners []string `json:"silentListeners,omitempty"`
 }
@@ -47,6 +51,7 @@ func (o observation) involves(id kafka.NodeID) bool { return o.Node == id || o.o
 // diagnoser holds the state of one call of diagnose.
 type diagnoser struct {
 	reports map[kafka.NodeID]*Report
+	nodes   nodeStates
 	// open holds the observations that no finding has explained yet.
 	open   []observation
 	result controller.Diagnosis
@@ -65,20 +70,23 @@ type nodeStates interface {
 // The steps go from the most direct evidence to the least direct. A sick node explains all symptoms that involve it. A
 // node is sick only if its own report is present, because that report may show that it is merely busy.
 func diagnose(reports map[kafka.NodeID]*Report, nodes nodeStates) controller.Diagnosis {
-	d := diagnoser{reports: reports}
+	d := diagnoser{reports: reports, nodes: nodes}
 	for _, observer := range sorts.SortedKeys(reports) {
 		for _, s := range reports[observer].Symptoms {
-			isOwnDisk := s.Cause == operations.CauseDisk && s.Node == observer
-			concernsPeer := s.Cause != operations.CauseDisk && nodes.isActive(s.Node) && nodes.isActive(observer)
-			if isOwnDisk || concernsPeer {
+			isMeasurable := s.isOwn() == (s.Node == observer)
+			concernsActiveBrokers := nodes.isActive(s.Node) && nodes.isActive(observer)
+			isRelevant := s.Cause == operations.CauseDisk || concernsActiveBrokers
+			if isMeasurable && isRelevant {
 				d.open = append(d.open, observation{s, observer})
 			}
 		}
 	}
 	d.findHungDisks()
+	d.findOutliers(operations.CauseCPU, func(s Symptom, peer *Report) bool { return slowFactor*peer.Delay <= s.Delay })
 	d.findUnreachableListeners()
 	d.findStoppedReplication()
 	d.findSlowFollowers()
+	d.findOutliers(operations.CauseStore, func(_ Symptom, peer *Report) bool { return peer.ReachesStore })
 	for _, o := range d.open {
 		if !nodes.isDemoted(o.Node) && !nodes.isDemoted(o.observer) {
 			d.result.Unexplained = append(d.result.Unexplained, o.String())
@@ -110,6 +118,21 @@ func (d *diagnoser) findHungDisks() {
 	for _, id := range d.suspects() {
 		if own := d.matching(operations.CauseDisk, func(o observation) bool { return o.Node == id }); len(own) > 0 {
 			d.blame(id, own)
+		}
+	}
+}
+
+// findOutliers blames each broker with an own symptom of a cause, if several other brokers are clearly free of it.
+func (d *diagnoser) findOutliers(cause operations.Cause, isFree func(_ Symptom, peer *Report) bool) {
+	for _, o := range d.matching(cause, func(observation) bool { return true }) {
+		witnesses := 0
+		for id, peer := range d.reports {
+			if id != o.Node && d.nodes.isActive(id) && isFree(o.Symptom, peer) {
+				witnesses++
+			}
+		}
+		if witnesses >= minWitnesses && slices.Contains(d.open, o) {
+			d.blame(o.Node, []observation{o})
 		}
 	}
 }

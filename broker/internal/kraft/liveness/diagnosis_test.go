@@ -141,6 +141,25 @@ func TestDiagnosis(t *testing.T) {
 			e.demoted = 3
 			e.see(1, slow, slowTime, 3)
 		}},
+		{"a starved broker", "3 cpu", func(e *evidence) {
+			e.reports[3].Symptoms = []Symptom{{Cause: operations.CauseCPU, Node: 3, Delay: time.Second}}
+			e.seenByTwo(slow)
+		}},
+		{"a starved broker on a crowded machine", "1 unexplained", func(e *evidence) {
+			e.reports[3].Symptoms = []Symptom{{Cause: operations.CauseCPU, Node: 3, Delay: time.Second}}
+			for _, id := range []kafka.NodeID{1, 2, 4} {
+				e.reports[id].Delay = time.Second / 5
+			}
+		}},
+		{"one broker loses the store", "3 store", func(e *evidence) {
+			e.see(3, operations.CauseStore, lostStoreTime, 3)
+			e.reports[4].ReachesStore = true
+			e.reports[5].ReachesStore = true
+		}},
+		{"the store may be down", "1 unexplained", func(e *evidence) {
+			e.see(3, operations.CauseStore, lostStoreTime, 3)
+			e.reports[4].ReachesStore = true
+		}},
 		{"a slow follower that is busy", "2 unexplained", func(e *evidence) {
 			e.reports[3].CPUs = 1
 			e.seenByTwo(slow)

@@ -49,9 +49,9 @@ type listenerWatch struct {
 	failingSince map[endpoint]time.Time
 }
 
-// watchedEndpoints returns the listeners of the minWitnesses unfenced brokers that follow self in the order of their
-// IDs, wrapping around. Each broker therefore has that many witnesses, whatever the size of the cluster.
-func watchedEndpoints(self kafka.NodeID, image *metadata.Image) (endpoints []endpoint) {
+// neighbors returns the minWitnesses unfenced brokers that follow self in the order of their IDs, wrapping around. It
+// returns nil if there are fewer.
+func neighbors(self kafka.NodeID, image *metadata.Image) []*metadata.Broker {
 	var before, after []*metadata.Broker
 	for b := range image.Brokers() {
 		switch {
@@ -66,7 +66,13 @@ func watchedEndpoints(self kafka.NodeID, image *metadata.Image) (endpoints []end
 	if len(others) < minWitnesses {
 		return nil
 	}
-	for _, b := range others[:minWitnesses] {
+	return others[:minWitnesses]
+}
+
+// watchedEndpoints returns the listeners of the neighbors of self. Each broker therefore has minWitnesses witnesses,
+// whatever the size of the cluster.
+func watchedEndpoints(self kafka.NodeID, image *metadata.Image) (endpoints []endpoint) {
+	for _, b := range neighbors(self, image) {
 		for _, e := range b.Endpoints {
 			endpoints = append(endpoints, endpoint{b.ID, e.Name, kafka.HostPort(e.Host, e.Port)})
 		}

@@ -2,6 +2,7 @@ package liveness
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"moldau.dev/moldau/broker/internal/kraft/controller"
@@ -45,11 +46,11 @@ func (m *Monitor) RunDiagnoses(ctx context.Context) error {
 
 // diagnoseOnce reports whether any node has symptoms.
 func (m *Monitor) diagnoseOnce(ctx context.Context) (hasSymptoms bool) {
-	reports, involved := m.collectReports()
+	image := m.quorum.Metadata.Image()
+	reports, involved := m.collectReports(image)
 	if len(involved) == 0 || !m.quorum.IsActive() {
 		return len(involved) > 0
 	}
-	image := m.quorum.Metadata.Image()
 	m.mu.Lock()
 	for id := range involved {
 		m.probeLocked(id, probe{WantsReport: true, DemotedOffset: m.demotedOffsetLocked(image, id)})
@@ -93,8 +94,11 @@ func (s imageStates) isActive(id kafka.NodeID) bool {
 
 func (s imageStates) isDemoted(id kafka.NodeID) bool { return s.image.IsDemoted(id) }
 
-// collectReports returns the current reports, and the nodes that any waiting poll involves in a symptom.
-func (m *Monitor) collectReports() (reports map[kafka.NodeID]*Report, involved map[kafka.NodeID]bool) {
+// collectReports returns the current reports, and the nodes that any waiting poll involves in a symptom. These include
+// the brokers with which a symptom must be compared.
+func (m *Monitor) collectReports(
+	image *metadata.Image,
+) (reports map[kafka.NodeID]*Report, involved map[kafka.NodeID]bool) {
 	reports = map[kafka.NodeID]*Report{}
 	involved = map[kafka.NodeID]bool{}
 	add := func(id kafka.NodeID, r *Report, isCurrent bool) {
@@ -104,6 +108,11 @@ func (m *Monitor) collectReports() (reports map[kafka.NodeID]*Report, involved m
 		for _, s := range r.Symptoms {
 			involved[id] = true
 			involved[s.Node] = true
+		}
+		if slices.ContainsFunc(r.Symptoms, Symptom.needsWitnesses) {
+			for _, b := range neighbors(id, image) {
+				involved[b.ID] = true
+			}
 		}
 	}
 	m.mu.Lock()

@@ -9,24 +9,24 @@ import (
 	"time"
 
 	"moldau.dev/moldau/broker/internal/base/diskwatch"
+	"moldau.dev/moldau/broker/internal/base/storewatch"
 	"moldau.dev/moldau/broker/internal/kraft/loadreport"
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/cpus"
 	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/operations"
 )
 
-const (
-	// cpuSamples is the number of samples over which Report.CPUs is measured.
-	cpuSamples = 6
-	// silentTime is how long a listener must have had no traffic to be in Report.SilentListeners.
-	silentTime = 2 * time.Second
-)
+// silentTime is how long a listener must have had no traffic to be in Report.SilentListeners.
+const silentTime = 2 * time.Second
 
 // SamplerOptions connects a Sampler to its node. None of the functions may wait for a disk.
 type SamplerOptions struct {
 	NodeID kafka.NodeID
 	Disks  *diskwatch.FS
+	// Store is nil unless the node is a broker with an object store.
+	Store *storewatch.Store
 	// Image returns the newest committed metadata.
 	Image func() *metadata.Image
 	// Followers returns the progress of the followers since its previous call. It is nil without the broker role.
@@ -42,84 +42,108 @@ type SamplerOptions struct {
 type Sampler struct {
 	o         SamplerOptions
 	listeners listenerWatch
-	// Only Run uses followers and cpu.
+	// serving is done once the node has begun to stop.
+	serving     context.Context
+	stopServing context.CancelFunc
+	// Only the goroutine that takes the samples uses followers and cpu.
 	followers followerHistory
-	cpu       []cpuSample
+	cpu       cpuHistory
 
-	mu       sync.Mutex // Guards the fields below. No other lock is acquired while it is held.
-	symptoms []Symptom
-	cpus     float64
+	mu sync.Mutex // Guards latest. No other lock is acquired while it is held.
+	// latest holds the part of the report that is measured with each sample.
+	latest Report
 }
 
-type cpuSample struct {
-	at   time.Time
-	used time.Duration
-}
-
-// NewSampler returns a Sampler that has no symptoms until Run is called.
+// NewSampler returns a Sampler that has no symptoms until Start is called.
 func NewSampler(o SamplerOptions) *Sampler {
 	if o.Dial == nil {
 		o.Dial = new(net.Dialer).DialContext
 	}
-	return &Sampler{o: o, listeners: listenerWatch{
+	s := &Sampler{o: o, listeners: listenerWatch{
 		dial: o.Dial, cancels: map[endpoint]context.CancelFunc{}, failingSince: map[endpoint]time.Time{},
 	}}
+	s.serving, s.stopServing = context.WithCancel(context.Background())
+	return s
 }
 
-// Run takes samples until ctx is done. It calls onSymptoms, which must not block, after each sample that has symptoms.
-func (s *Sampler) Run(ctx context.Context, onSymptoms func()) {
-	defer s.listeners.running.Wait()
-	ticker := time.NewTicker(sampleInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
+// Start takes samples until stop is called. It passes the symptoms of each sample to onSample, which must not block.
+func (s *Sampler) Start(onSample func([]Symptom)) (stop func()) {
+	stopped := make(chan struct{})
+	var running sync.WaitGroup
+	running.Go(func() {
+		ticker := time.NewTicker(sampleInterval)
+		defer ticker.Stop()
+		for {
+			select {
+			case <-stopped:
+				return
+			case due := <-ticker.C:
+				s.publish(s.sample(due))
+				onSample(s.Symptoms())
+			}
 		}
-		symptoms := diskSymptoms(s.o.NodeID, s.o.Disks.Sample())
-		if s.o.Followers != nil {
-			s.listeners.follow(ctx, watchedEndpoints(s.o.NodeID, s.o.Image()))
-			symptoms = slices.Concat(symptoms, s.listeners.symptoms(), s.followers.advance(s.o.Followers()))
-		}
-		sorts.SortFunc(symptoms, compareSymptoms)
-		s.publish(symptoms[:min(len(symptoms), maxSymptoms)])
-		if len(symptoms) > 0 {
-			onSymptoms()
+	})
+	return func() {
+		s.stopServing()
+		close(stopped)
+		running.Wait()
+		s.listeners.running.Wait()
+		if s.o.Store != nil {
+			s.o.Store.Wait()
 		}
 	}
 }
 
-func (s *Sampler) publish(symptoms []Symptom) {
-	latest := cpuSample{at: time.Now(), used: cpus.Used()}
-	s.cpu = append(s.cpu[max(len(s.cpu)-cpuSamples, 0):], latest)
-	elapsed := max(latest.at.Sub(s.cpu[0].at), sampleInterval)
+// WatchOnlyDisks ends all other measurements. A node that is stopping needs to know only whether a disk hangs.
+func (s *Sampler) WatchOnlyDisks() { s.stopServing() }
 
+// sample takes the sample that was due at the given time.
+func (s *Sampler) sample(due time.Time) Report {
+	self, now := s.o.NodeID, time.Now()
+	symptoms := diskSymptoms(self, s.o.Disks.Sample())
+	if s.o.Followers == nil || s.serving.Err() != nil {
+		return Report{Symptoms: symptoms}
+	}
+	s.listeners.follow(s.serving, watchedEndpoints(self, s.o.Image()))
+	symptoms = slices.Concat(symptoms, s.listeners.symptoms(), s.followers.advance(s.o.Followers()),
+		s.cpu.advance(self, cpuSample{at: now, used: cpus.Used(), delay: now.Sub(due)}))
+	if s.o.Store != nil {
+		if age := s.o.Store.Sample(s.serving); age >= lostStoreTime {
+			symptoms = append(symptoms, Symptom{Cause: operations.CauseStore, Node: self, Age: age})
+		}
+	}
+	return Report{Symptoms: symptoms, CPUs: s.cpu.cpus(), Delay: s.cpu.meanDelay()}
+}
+
+func (s *Sampler) publish(r Report) {
+	sorts.SortFunc(r.Symptoms, compareSymptoms)
+	r.Symptoms = r.Symptoms[:min(len(r.Symptoms), maxSymptoms)]
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, symptom := range symptoms {
-		if _, isKnown := slices.BinarySearchFunc(s.symptoms, symptom, compareSymptoms); !isKnown {
+	for _, symptom := range r.Symptoms {
+		if _, isKnown := slices.BinarySearchFunc(s.latest.Symptoms, symptom, compareSymptoms); !isKnown {
 			// Log on another goroutine, because the log may be a file on the disk that hangs.
 			go s.o.Logger.Warn("This node sees a symptom of a fault", "cause", symptom.Cause,
 				"detail", symptom.Describe(s.o.NodeID),
 				"hint", "'moldau cluster health' shows what the controller does")
 		}
 	}
-	s.symptoms = symptoms
-	s.cpus = float64(latest.used-s.cpu[0].used) / float64(elapsed)
+	s.latest = r
 }
 
 // Symptoms returns the symptoms of the last sample. The caller must not modify the result.
 func (s *Sampler) Symptoms() []Symptom {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.symptoms
+	return s.latest.Symptoms
 }
 
 // Report returns the node's current report. Its cost grows with the number of connections.
 func (s *Sampler) Report() *Report {
-	silent := s.o.SilentListeners(silentTime)
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	return &Report{Symptoms: s.symptoms, CPUs: s.cpus, SilentListeners: silent}
+	r := s.latest
+	s.mu.Unlock()
+	r.SilentListeners = s.o.SilentListeners(silentTime)
+	r.ReachesStore = s.o.Store != nil && s.o.Store.Reachable()
+	return &r
 }

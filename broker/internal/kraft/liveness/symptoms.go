@@ -23,15 +23,20 @@ const (
 	// longStallTime is the time after which load no longer explains a stall.
 	longStallTime = 10 * time.Second
 
+	// lostStoreTime is how long the object store must have been unreachable.
+	lostStoreTime = 5 * time.Second
+
 	// A follower is slow if its round trip is at least minSlowRoundTrip, and slowFactor times both that of the other
-	// followers and its own usual one. That must hold for most samples during slowTime: a slow sample adds one to the
-	// follower's score, and another sample subtracts fastPenalty. The symptom needs a score of minSlowScore.
+	// followers and its own usual one.
 	minSlowRoundTrip = 20 * time.Millisecond
 	slowFactor       = 10
-	slowTime         = 5 * time.Second
-	fastPenalty      = 2
-	minSlowScore     = 3
-	maxSlowScore     = 10
+	// A broker is starved if its timers are late by minStarvedDelay, although it uses less than minBusyCPUs.
+	minStarvedDelay = 50 * time.Millisecond
+	// These constants belong to slowness.
+	slowTime     = 5 * time.Second
+	fastPenalty  = 2
+	minSlowScore = 3
+	maxSlowScore = 10
 	// A follower's usual round trip moves toward each new one by one part in usualRise or usualFall. It falls faster,
 	// because the first samples after a start are often slow.
 	usualRise = 64
@@ -45,7 +50,7 @@ const (
 // stopped fetching may be unable to reach its leader.
 type Symptom struct {
 	Cause operations.Cause `json:"cause"`
-	// Node is the node whose disk, listener or replication was measured.
+	// Node is the node that was measured.
 	Node kafka.NodeID `json:"node"`
 	// Subject is the path of a directory or the name of a listener. It is empty for the other causes.
 	Subject string `json:"subject,omitempty"`
@@ -54,6 +59,8 @@ type Symptom struct {
 	// RoundTrip and PeerRoundTrip are those of a slow follower and of the other followers.
 	RoundTrip     time.Duration `json:"roundTrip,omitempty"`
 	PeerRoundTrip time.Duration `json:"peerRoundTrip,omitempty"`
+	// Delay is how late the timers of a starved broker are.
+	Delay time.Duration `json:"delay,omitempty"`
 }
 
 // Describe returns a sentence without a final period. observer is the node that has measured the symptom.
@@ -70,9 +77,22 @@ func (s Symptom) Describe(observer kafka.NodeID) string {
 	case operations.CauseSlow:
 		return fmt.Sprintf("broker %d needs %v to replicate from broker %d, and the other followers need %v",
 			s.Node, s.RoundTrip.Round(time.Millisecond), observer, s.PeerRoundTrip.Round(10*time.Microsecond))
+	case operations.CauseCPU:
+		return fmt.Sprintf("broker %d waits %v for a CPU, although it uses almost no CPU time",
+			s.Node, s.Delay.Round(time.Millisecond))
+	case operations.CauseStore:
+		return fmt.Sprintf("broker %d has been unable to reach the object store for %v", s.Node, age)
 	default:
 		return fmt.Sprintf("node %d reports the symptom %q of node %d", observer, s.Cause, s.Node)
 	}
+}
+
+// isOwn reports whether only the affected node itself can measure the symptom.
+func (s Symptom) isOwn() bool { return s.Cause == operations.CauseDisk || s.needsWitnesses() }
+
+// needsWitnesses reports whether a node's own symptom counts only if other brokers are free of it.
+func (s Symptom) needsWitnesses() bool {
+	return s.Cause == operations.CauseCPU || s.Cause == operations.CauseStore
 }
 
 func compareSymptoms(a, b Symptom) int {
@@ -92,6 +112,71 @@ func diskSymptoms(self kafka.NodeID, samples []diskwatch.Sample) (symptoms []Sym
 	return symptoms
 }
 
+// slowness decides whether most samples have been slow for slowTime. A slow sample adds one to a score, and another
+// sample subtracts fastPenalty. The zero value is ready to use.
+type slowness struct {
+	// score has been above 0 since the sample with the number since.
+	score, since int
+}
+
+func (s *slowness) add(sample int, isSlow bool) {
+	if !isSlow {
+		s.score = max(s.score-fastPenalty, 0)
+		return
+	}
+	if s.score == 0 {
+		s.since = sample
+	}
+	s.score = min(s.score+1, maxSlowScore)
+}
+
+// age returns for how long the samples have been slow, and reports whether that is a symptom.
+func (s *slowness) age(sample int) (_ time.Duration, isSymptom bool) {
+	age := time.Duration(sample-s.since) * sampleInterval
+	return age, s.score >= minSlowScore && age >= slowTime
+}
+
+// cpuHistory finds out whether the node's own process is starved. It is a deterministic state machine. The zero value
+// is ready to use.
+type cpuHistory struct {
+	// recent holds the last cpuSamples+1 samples at most, and count is the number of all samples.
+	recent []cpuSample
+	count  int
+	slowness
+}
+
+// cpuSamples is the number of samples over which Report.CPUs and Report.Delay are measured.
+const cpuSamples = 6
+
+type cpuSample struct {
+	at time.Time
+	// used is the CPU time of the process since its start, and delay is how late the sample was taken.
+	used, delay time.Duration
+}
+
+// advance adds one sample of the node self, and returns the current symptoms.
+func (h *cpuHistory) advance(self kafka.NodeID, latest cpuSample) []Symptom {
+	h.count++
+	h.recent = append(h.recent[max(len(h.recent)-cpuSamples, 0):], latest)
+	h.add(h.count, latest.delay >= minStarvedDelay && h.cpus() < minBusyCPUs)
+	if age, isStarved := h.age(h.count); isStarved {
+		return []Symptom{{Cause: operations.CauseCPU, Node: self, Age: age, Delay: h.meanDelay()}}
+	}
+	return nil
+}
+
+func (h *cpuHistory) cpus() float64 {
+	first, last := h.recent[0], h.recent[len(h.recent)-1]
+	return float64(last.used-first.used) / float64(max(last.at.Sub(first.at), sampleInterval))
+}
+
+func (h *cpuHistory) meanDelay() (sum time.Duration) {
+	for _, s := range h.recent {
+		sum += s.delay
+	}
+	return sum / time.Duration(len(h.recent))
+}
+
 // followerHistory finds the stalled and the slow followers of one leader. It is a deterministic state machine. The zero
 // value is ready to use.
 type followerHistory struct {
@@ -106,8 +191,7 @@ type followerState struct {
 	// roundTrip is the latest one, from the sample measuredIn. usual is a moving average that omits slow round trips.
 	roundTrip, usual time.Duration
 	measuredIn       int
-	// slowScore has been above 0 since the sample slowSince.
-	slowScore, slowSince int
+	slowness
 	// slowRoundTrip is the latest slow round trip, and peerRoundTrip the value with which it was compared.
 	slowRoundTrip, peerRoundTrip time.Duration
 }
@@ -141,10 +225,9 @@ func (h *followerHistory) advance(samples []loadreport.Follower) (symptoms []Sym
 		if f.measuredIn == h.sample {
 			f.compare(h.sample, medianWithout(recent, f.roundTrip))
 		} else if !h.isRecent(f) {
-			f.slowScore = 0
+			f.slowness = slowness{}
 		}
-		age := time.Duration(h.sample-f.slowSince) * sampleInterval
-		if f.slowScore >= minSlowScore && age >= slowTime {
+		if age, isSlow := f.age(h.sample); isSlow {
 			symptoms = append(symptoms, Symptom{
 				Cause: operations.CauseSlow, Node: id, Age: age,
 				RoundTrip: f.slowRoundTrip, PeerRoundTrip: f.peerRoundTrip,
@@ -185,16 +268,13 @@ func medianWithout(sorted []time.Duration, own time.Duration) time.Duration {
 // comparison with the usual round trip spares a follower in a distant data center.
 func (f *followerState) compare(sample int, peers time.Duration) {
 	f.usual = cmp.Or(f.usual, f.roundTrip)
-	if peers > 0 && f.roundTrip >= max(minSlowRoundTrip, slowFactor*peers, slowFactor*f.usual) {
-		if f.slowScore == 0 {
-			f.slowSince = sample
-		}
-		f.slowScore = min(f.slowScore+1, maxSlowScore)
+	isSlow := peers > 0 && f.roundTrip >= max(minSlowRoundTrip, slowFactor*peers, slowFactor*f.usual)
+	f.add(sample, isSlow)
+	if isSlow {
 		f.slowRoundTrip = f.roundTrip
 		f.peerRoundTrip = peers
 		return
 	}
-	f.slowScore = max(f.slowScore-fastPenalty, 0)
 	if change := f.roundTrip - f.usual; change > 0 {
 		f.usual += change / usualRise
 	} else {

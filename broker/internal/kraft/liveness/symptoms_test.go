@@ -122,3 +122,31 @@ func TestListenerHasASymptomOnlyIfItWasReachable(t *testing.T) {
 		expectAfter(2*redialPause, 0)
 	})
 }
+
+func TestProcessIsStarvedOnlyIfItIsLateAndIdle(t *testing.T) {
+	for _, test := range []struct {
+		name        string
+		delay, used time.Duration
+		lateOneIn   int
+		want        int
+	}{
+		{"starved", minStarvedDelay, time.Millisecond, 1, 1},
+		{"on time", minStarvedDelay - 1, time.Millisecond, 1, 0},
+		{"overloaded", time.Second, sampleInterval / 2, 1, 0},
+		{"occasional pauses", time.Second, time.Millisecond, 2, 0},
+	} {
+		var h cpuHistory
+		var sample cpuSample
+		var got []Symptom
+		for i := range 100 {
+			sample = cpuSample{at: sample.at.Add(sampleInterval), used: sample.used + test.used}
+			if i%test.lateOneIn == 0 {
+				sample.delay = test.delay
+			}
+			got = h.advance(1, sample)
+		}
+		if len(got) != test.want {
+			t.Errorf("%s: got %+v", test.name, got)
+		}
+	}
+}

@@ -114,10 +114,12 @@ func (f *Fetcher) Follow(key Key, epoch kafka.LeaderEpoch, state State) {
 	f.markChanged(p)
 }
 
-// Unfollow stops fetching a partition.
+// Unfollow stops fetching a partition. The response to the request in flight is ignored for it, even if it is followed
+// again. Another fetcher may have changed its log in the meantime.
 func (f *Fetcher) Unfollow(key Key) {
 	if p := f.partitions[key]; p != nil && p.followed {
 		p.followed = false
+		p.sent.LeaderEpoch = kafka.NoLeaderEpoch
 		f.markChanged(p)
 	}
 }

@@ -92,6 +92,15 @@ func (p *Partition) Retire() {
 	p.pending = nil
 }
 
+// Suspend ends the replica's current role. It must be called only for metadata for which BeginsEpoch is true, in place
+// of Update. The next Update therefore never continues a leader epoch whose state has been discarded.
+func (p *Partition) Suspend() {
+	p.role = noRole
+	p.held = false
+	p.followers = nil
+	p.pending = nil
+}
+
 // IsRetired reports whether Retire was called.
 func (p *Partition) IsRetired() bool { return p.role == retired }
 

@@ -69,12 +69,11 @@ func faults(l layout) []fault {
 		{"clock jump", harmless, (*injection).clockJump},
 		{"reassignment", harmless, (*injection).reassignment},
 		{"log directory move", harmless, (*injection).logDirMove},
-		{"demotion", harmless, (*injection).demotion},
 		{"throttle", harmless, (*injection).throttle},
 		{"preferred election", harmless, (*injection).preferredElection},
 		{"unclean election", harmless, (*injection).uncleanElection},
 	}
-	all = slices.Concat(all, storeFaults(l), disklessFaults(l))
+	all = slices.Concat(all, sickFaults(), storeFaults(l), disklessFaults(l))
 	if l.dynamicQuorum {
 		all = append(all, fault{"voter removed", weakens, (*injection).removeVoter})
 	}

@@ -6,6 +6,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -13,10 +15,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/broker/internal/metadata"
+	"moldau.dev/moldau/broker/internal/sim"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/extension/operations"
+	"moldau.dev/moldau/internal/objstore/memstore"
 )
 
 const (
@@ -194,6 +198,73 @@ func TestOperatorDemotesTheActiveController(t *testing.T) {
 		c.must(err)
 		c.await((*cluster).leadsPreferred)
 	})
+}
+
+func TestBrokerThatAloneLosesTheStoreIsDemoted(t *testing.T) {
+	runFrozen(t, "store", layout{roles: "xxx", tier: eagerTier}, func(_ *testing.T, c *livenessTest) {
+		undo := c.bucket.add(storeFault{inject: memstore.Always(memstore.Hang)})
+		c.forbidDemotionFor(time.Minute)
+		undo()
+		c.forbidDemotionFor(time.Minute)
+		victim := c.otherBroker()
+		undo = c.bucket.add(storeFault{only: victim, inject: memstore.Always(memstore.Hang)})
+		c.awaitWithin(time.Minute, isDemoted(victim, operations.CauseStore))
+		time.Sleep(time.Minute)
+		if d, ok := c.image().Demotion(victim.id); !ok || d.Relapses > 0 {
+			c.t.Errorf("the demotion has ended: %+v", d)
+		}
+		undo()
+		c.await((*cluster).leadsPreferred)
+	})
+}
+
+// sickFaults returns the faults after which a node still sends heartbeats. Each lasts long enough for a demotion.
+func sickFaults() []fault {
+	return []fault{
+		{"demotion", harmless, (*injection).demotion},
+		{"hung file", weakens, (*injection).hungFile},
+		{"slow machine", harmless, (*injection).slowMachine},
+		{"flapping replication", harmless, (*injection).flappingReplication},
+	}
+}
+
+// hungFile makes the victim conclude that the disk of a log directory hangs, with all that follows from it. Only a file
+// of the test really hangs, because a goroutine that waits for the lock of a log would stop the virtual clock.
+func (s *injection) hungFile() {
+	p, _ := s.victim.current()
+	probe := p.probe.Load()
+	if probe == nil {
+		return
+	}
+	p.mayExit.Store(true) // A shutdown may report the disk.
+	name := filepath.Join(sim.Pick(s.RNG, s.dirs()...), "hung")
+	file, err := probe.Disks.OpenFile(name, os.O_WRONLY|os.O_CREATE, 0o644)
+	if err != nil {
+		return
+	}
+	defer file.Close()
+	delay := hungSyncBound + s.UpTo(4*sessionTimeout)
+	defer p.files.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Write}, Path: name, Delay: delay}).Remove()
+	_, _ = file.WriteAt([]byte{0}, 0)
+}
+
+func (s *injection) slowMachine() {
+	out, _ := s.network.boundaryLinks(s.victim.host)
+	undo := s.network.delay(50*time.Millisecond+s.UpTo(500*time.Millisecond), out...)
+	pause(s.ctx, slowBound)
+	s.undoAtEnd(undo)
+}
+
+// flappingReplication repeatedly cuts the links between the victim and some or all of the other brokers.
+func (s *injection) flappingReplication() {
+	others := s.otherBrokers(s.victim)
+	for range 1 + s.IntN(3) {
+		peers := sim.Sample(s.RNG, sim.Pick(s.RNG, 1, 2, len(others)), others)
+		reconnect := s.network.cut(linksBetween([]*machine{s.victim}, peers)...)
+		pause(s.ctx, s.UpTo(2*demotionBound))
+		reconnect()
+		pause(s.ctx, s.UpTo(demotionBound))
+	}
 }
 
 // demotion is a fault that demotes the victim by hand. It lasts until endDemotions.

@@ -44,6 +44,11 @@ const (
 	CauseListener Cause = "listener"
 	// CauseSlow means that the broker replicates much more slowly than the other brokers, and than it did before.
 	CauseSlow Cause = "slow"
+	// CauseCPU means that the broker's process has to wait for a CPU much longer than other brokers, although it uses
+	// little CPU time.
+	CauseCPU Cause = "cpu"
+	// CauseStore means that the broker cannot reach the object store, although other brokers can.
+	CauseStore Cause = "store"
 )
 
 // Demotion describes a node that loses its leaderships, and leaves each ISR that does not need it (ADR 30).

@@ -19,8 +19,11 @@ public class Client {
             System.out.println(e);
         });
         int timeout = Integer.parseInt(args[1]);
-        Map<String, Object> common = new HashMap<>(Map.of("bootstrap.servers", args[0], "request.timeout.ms", timeout,
-            "socket.connection.setup.timeout.ms", timeout, "socket.connection.setup.timeout.max.ms", timeout));
+        Map<String, Object> common = new HashMap<>(Map.of("bootstrap.servers", args[0]));
+        if (timeout > 0) {
+            common.putAll(Map.of("request.timeout.ms", timeout,
+                "socket.connection.setup.timeout.ms", timeout, "socket.connection.setup.timeout.max.ms", timeout));
+        }
         System.getenv().getOrDefault("JAVA_SETTINGS", "").lines()
             .map(line -> line.split("=", 2)).forEach(pair -> common.put(pair[0], pair[1]));
         new Thread(() -> consume(new HashMap<>(common), 2 * timeout, List.of(args).subList(2, args.length))).start();
@@ -45,8 +48,11 @@ public class Client {
     }
 
     static void consume(Map<String, Object> config, int session, List<String> topics) {
-        config.putAll(Map.of("group.id", "Java", "auto.offset.reset", "earliest",
-            "heartbeat.interval.ms", 1000, "session.timeout.ms", session, "max.poll.interval.ms", session));
+        config.putAll(Map.of("group.id", "Java", "auto.offset.reset", "earliest"));
+        if (session > 0) {
+            config.putAll(Map.of(
+                "heartbeat.interval.ms", 1000, "session.timeout.ms", session, "max.poll.interval.ms", session));
+        }
         var consumer = new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer());
         consumer.subscribe(topics);
         while (true) {

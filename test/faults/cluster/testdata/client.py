@@ -7,27 +7,32 @@ import threading
 from confluent_kafka import Consumer, Producer
 
 bootstrap, timeout, topics = sys.argv[1], int(sys.argv[2]), sys.argv[3:]
-common = {
-    "bootstrap.servers": bootstrap,
+
+
+def unless_defaults(settings):
+    return settings if timeout else {}
+
+
+common = {"bootstrap.servers": bootstrap} | unless_defaults({
     "socket.timeout.ms": timeout,
     "socket.connection.setup.timeout.ms": timeout,
     "reconnect.backoff.max.ms": 500,
     "topic.metadata.refresh.interval.ms": timeout,
-} | dict(line.split("=", 1) for line in os.environ.get("LIBRDKAFKA_SETTINGS", "").splitlines())
-producer = Producer(common | {
+}) | dict(line.split("=", 1) for line in os.environ.get("LIBRDKAFKA_SETTINGS", "").splitlines())
+producer = Producer(common | unless_defaults({"request.timeout.ms": timeout}) | {
     "enable.idempotence": True,
     "message.timeout.ms": 0,
-    "request.timeout.ms": timeout,
     "compression.type": "zstd",
 })
 consumer = Consumer(common | {
     "group.id": "librdkafka",
     "auto.offset.reset": "earliest",
     "check.crcs": True,
+} | unless_defaults({
     "heartbeat.interval.ms": 1000,
     "session.timeout.ms": 2 * timeout,
     "max.poll.interval.ms": 2 * timeout,
-})
+}))
 
 
 def emit(*words):

@@ -1,0 +1,142 @@
+package node
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/base/vfs/faultfs"
+	"moldau.dev/moldau/internal/base/vfs/memfs"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension/operations"
+	"moldau.dev/moldau/internal/nodehooks"
+)
+
+// These tests run in real time, because the goroutines that wait for the lock of a hung log would stop a virtual clock.
+
+// hangDirB blocks all operations in the log directory /b until end is called.
+func hangDirB(t *testing.T, files *faultfs.FS) (end func()) {
+	hanging, end := context.WithCancel(t.Context())
+	files.SetHook(func(op faultfs.Op) {
+		if strings.HasPrefix(op.Path, "/b/") {
+			<-hanging.Done()
+		}
+	})
+	return end
+}
+
+// writeToEach writes one record to each of the partitions of a topic.
+func writeToEach(ctx context.Context, client *kgo.Client, topic string, partitions ...int32) error {
+	var records []*kgo.Record
+	for _, p := range partitions {
+		records = append(records, &kgo.Record{Topic: topic, Partition: p})
+	}
+	return client.ProduceSync(ctx, records...).FirstErr()
+}
+
+// One of the two disks of node 2 hangs. Its other disk has partitions without a further replica, and partitions whose
+// ISR needs all replicas.
+func TestHungDiskDoesNotBlockTheOtherDisk(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 3, staticVoters, "log.dirs=/a,/b", "replica.lag.time.max.ms=3600000")
+	files := faultfs.New(memfs.New())
+	c.configs[1] = nodehooks.With(c.configs[1], nodehooks.Hooks{FS: files})
+	c.start(0, 1, 2)
+	sick, image := c.nodes[1], c.nodes[0].meta.metadata.Image
+	// No timeout of the client can end a stall.
+	client := c.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProduceRequestTimeout(must.Timeout),
+		kgo.RequestTimeoutOverhead(must.Timeout))
+	ctx, cancel := context.WithTimeout(t.Context(), must.Timeout)
+	defer cancel()
+	all := []int32{0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11}
+	c.createTopic(client, "replicated", int32(len(all)), map[string]*string{"min.insync.replicas": new("2")})
+	c.createTopic(client, "strict", int32(len(all)), map[string]*string{"min.insync.replicas": new("3")})
+	createTopic(t, client, "single", int32(len(all)), 1, nil)
+	for _, topic := range []string{"replicated", "strict", "single"} {
+		must.OK(t, writeToEach(ctx, client, topic, all...))
+	}
+	onDiskA := func(topic string) (partitions []int32) {
+		for _, p := range all {
+			if log, ok := sick.broker.logs.Log(kafka.TopicPartition{Topic: topic, Partition: p}); ok && log.LogDir() == "/a" {
+				partitions = append(partitions, p)
+			}
+		}
+		if len(partitions) == 0 {
+			t.Fatalf("no partition of %s is in /a", topic)
+		}
+		return partitions
+	}
+	strict, single := onDiskA("strict"), onDiskA("single")
+
+	end := hangDirB(t, files)
+	must.OK(t, writeToEach(ctx, client, "replicated", all...))
+	must.Eventually(t, "node 2 is demoted for its disk", func() bool {
+		d, _ := image().Demotion(2)
+		return d.Cause == operations.CauseDisk && strings.Contains(d.Detail, "/b")
+	})
+	must.OK(t, writeToEach(ctx, client, "strict", strict...))
+	must.OK(t, writeToEach(ctx, client, "single", single...))
+	metrics := httptest.NewRecorder()
+	sick.Handler().ServeHTTP(metrics, httptest.NewRequestWithContext(ctx, http.MethodGet, "/metrics", nil))
+	if !strings.Contains(metrics.Body.String(), "moldau_symptom_age_seconds{") {
+		t.Errorf("the metrics lack the symptom: %d", metrics.Code)
+	}
+
+	end()
+	must.OK(t, writeToEach(ctx, client, "strict", all...))
+	ends := must.Get(kadm.NewClient(client).ListEndOffsets(ctx, "replicated", "strict"))(t)
+	ends.Each(func(o kadm.ListedOffset) {
+		want := int64(2)
+		if o.Topic == "strict" && slices.Contains(strict, o.Partition) {
+			want++
+		}
+		if o.Offset != want {
+			t.Errorf("%s-%d has %d records, want %d: %v", o.Topic, o.Partition, o.Offset, want, o.Err)
+		}
+	})
+}
+
+func TestHungDiskDoesNotBlockTheShutdown(t *testing.T) {
+	t.Parallel()
+	files := faultfs.New(memfs.New())
+	n := prepareNodeOn(t, files)
+	node := must.Get(Start(t.Context(), n.cfg))(t)
+	n.Node = node
+	n.createTopic("t", 2, nil)
+	client, address := n.client(kgo.RecordPartitioner(kgo.ManualPartitioner())), node.Addr("PLAINTEXT").String()
+	must.OK(t, writeToEach(t.Context(), client, "t", 0, 1))
+
+	end := hangDirB(t, files)
+	var writing sync.WaitGroup
+	writing.Go(func() { _ = writeToEach(t.Context(), client, "t", 0, 1) })
+	must.Eventually(t, "the node sees the symptom", func() bool { return len(node.sampler.Symptoms()) > 0 })
+	if err := node.Shutdown(t.Context()); err == nil || !strings.Contains(err.Error(), "/b") {
+		t.Errorf("got the error %v", err)
+	}
+	if conn, err := net.DialTimeout("tcp", address, time.Second); err == nil {
+		t.Errorf("the port is still open: %v", conn.Close())
+	}
+	if _, err := files.Lock("/a/.lock"); err == nil {
+		t.Error("the log directories are unlocked, although a write is pending")
+	}
+	client.Close()
+	writing.Wait()
+	end()
+	must.Eventually(t, "the shutdown ends", func() error {
+		lock, err := files.Lock("/a/.lock")
+		if err != nil {
+			return err
+		}
+		return lock.Close()
+	})
+}

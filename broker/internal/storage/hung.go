@@ -1,0 +1,37 @@
+package storage
+
+import (
+	"path/filepath"
+	"slices"
+)
+
+// SetHungDirs makes the log directories with the given clean paths the only ones whose disks are known to hang, and
+// reports whether that has changed anything. It does not block. Unlike a failure, a hang may end. Operations in such a
+// directory are not refused, but new logs are created elsewhere if possible.
+func (m *Manager) SetHungDirs(paths []string) (isChanged bool) {
+	for _, d := range m.dirs {
+		isHung := slices.Contains(paths, filepath.Clean(d.path))
+		if d.isHung.Swap(isHung) != isHung {
+			isChanged = true
+		}
+	}
+	return isChanged
+}
+
+// CountHungDirs returns the number of online log directories that hang, and the number of those that do not.
+func (m *Manager) CountHungDirs() (hung, working int) {
+	for _, d := range m.dirs {
+		switch {
+		case d.err() != nil:
+		case d.isHung.Load():
+			hung++
+		default:
+			working++
+		}
+	}
+	return hung, working
+}
+
+// IsHung reports whether the disk of the log is known to hang. A method that takes the log's lock or accesses its files
+// may then block indefinitely.
+func (l *Log) IsHung() bool { return l.dir.isHung.Load() }
