@@ -1,6 +1,9 @@
 package network
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // AbortBlocked closes the connections whose goroutine has been blocked for the duration d in a Produce or Fetch request
 // or in sending a response. Only a disk or a client that does not read can block it there. The clients learn of the
@@ -17,6 +20,12 @@ func (s *Server) AbortWaiting(d time.Duration) {
 	s.abortWhere(d, func(c *Conn) bool { return c.inFlight > 0 })
 }
 
+// AbortSilent closes the connections of the listeners that SilentListeners returns.
+func (s *Server) AbortSilent(d time.Duration) {
+	silent := s.SilentListeners(d)
+	s.abortWhere(d, func(c *Conn) bool { return slices.Contains(silent, c.Listener) })
+}
+
 // Abort closes the listeners and all connections. Unlike Shutdown, it does not wait for any handler.
 func (s *Server) Abort() {
 	s.stopAccepting()
@@ -30,8 +39,8 @@ func (s *Server) abortWhere(d time.Duration, matches func(*Conn) bool) {
 		isAborted := c.lastActivity.Load() <= int64(time.Since(s.started)-d) && matches(c)
 		c.mu.Unlock()
 		if isAborted {
-			c.close(ClosedStalled)
 			c.link.abort()
+			c.close(ClosedStalled)
 		}
 	}
 }

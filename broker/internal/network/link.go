@@ -31,7 +31,8 @@ type link interface {
 	close()
 	// interrupt aborts any read or write that is blocked on the client.
 	interrupt()
-	// abort ends the stream for the client, even if the goroutine that serves the connection is blocked elsewhere.
+	// abort ends the stream for the client, even if the goroutine that serves the connection is blocked elsewhere. It
+	// resets a TCP connection, because an orderly end would wait for the client to acknowledge all earlier data.
 	abort()
 	// schedule arranges for a goroutine to serve the connection, by calling Conn.run until no work is left.
 	schedule()
@@ -174,7 +175,12 @@ func (b *blockingLink) close() {
 // interrupt sets a deadline in the past instead of calling Close, because Close may block on the client.
 func (b *blockingLink) interrupt() { _ = b.SetDeadline(time.Unix(1, 0)) }
 
-func (b *blockingLink) abort() { _ = b.Close() }
+func (b *blockingLink) abort() {
+	if tcp, ok := b.Conn.(*net.TCPConn); ok {
+		_ = tcp.SetLinger(0)
+	}
+	_ = b.Close()
+}
 
 // schedule also measures how long Go's scheduler takes to start serving a producer. Only the pollers can also see the
 // kernel's delays. An in-memory network is not measured, so that a simulation does not depend on real CPU time.

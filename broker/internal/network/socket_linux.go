@@ -184,6 +184,7 @@ func (s *socket) abort() {
 	s.poller.mu.Lock()
 	defer s.poller.mu.Unlock()
 	if s.poller.sockets[s.id] == s { // Otherwise the descriptor may already belong to another file.
+		_ = unix.SetsockoptLinger(s.fd, unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1})
 		_ = unix.Shutdown(s.fd, unix.SHUT_RDWR)
 	}
 }

@@ -47,8 +47,12 @@ func (n *Node) startLiveness() {
 		s.mu.Lock()
 		server := s.servers[api.Broker]
 		s.mu.Unlock()
-		isolate = func(symptoms []liveness.Symptom) { b.isolateHungDisks(server, symptoms) }
+		isolate = (&isolation{broker: b, server: server}).update
 		sampling.SilentListeners = server.SilentListeners
+		sampling.ClientBytes = func() int64 {
+			traffic := b.replicas.Traffic()
+			return traffic.BytesIn + traffic.BytesOut
+		}
 		sampling.Followers = b.replicas.SampleFollowers
 		polling.OnDemoted = b.lifecycle.ExpectDemotion
 		if s.failureDetectionTimeout() > 0 {

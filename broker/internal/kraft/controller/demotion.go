@@ -22,7 +22,7 @@ import (
 //	               ▲              │
 //	               └── relapse ───┘
 //
-// An operator's demotion ends only on request, and without a probation.
+// An operator's demotion ends only on request. Such a request also ends a probation.
 //
 // Differs from Kafka: the controller moves leadership away from a broker whose disk hangs, whose links are broken, or
 // that has become very slow, unless moldau.demotion.auto.enable is false. Kafka acts only when heartbeats stop.
@@ -58,7 +58,7 @@ func (c *Core) AlterDemotion(now time.Time, req operations.DemotionRequest) Resu
 	var records []metadata.Record
 	switch d, isDemoted := c.image.Demotion(id); {
 	case req.Cancel && isDemoted:
-		records = c.endDemotion(now, id, "an operator has canceled it")
+		records = c.cancelDemotion(now, id)
 	case !req.Cancel && d.Cause != operations.CauseManual:
 		manual := Finding{Node: id, Cause: operations.CauseManual, Detail: "an operator has requested it"}
 		records = c.demote(now, manual)
@@ -118,6 +118,15 @@ func (c *Core) endDemotion(now time.Time, id kafka.NodeID, reason string) []meta
 	records := []metadata.Record{metadata.RemoveDemotionRecord(id)}
 	if d, _ := c.image.Demotion(id); d.Cause != operations.CauseManual {
 		records = append(records, metadata.ProbationRecord(id, &metadata.Probation{Started: now, Relapses: d.Relapses}))
+	}
+	return records
+}
+
+// cancelDemotion is like endDemotion, but forgets the node's relapses, because the operator has presumably repaired it.
+func (c *Core) cancelDemotion(now time.Time, id kafka.NodeID) []metadata.Record {
+	records := c.endDemotion(now, id, "an operator has canceled it")
+	if _, isOnProbation := c.withRecords(records...).image.Probation(id); isOnProbation {
+		records = append(records, metadata.ProbationRecord(id, nil))
 	}
 	return records
 }

@@ -20,9 +20,11 @@ const (
 	// stallTime, so that a sick broker's other symptoms arrive first.
 	brokenLinkTime = 5 * time.Second
 	// A broker is busy if it uses at least minBusyCPUs, and busyFactor times as many CPUs as each broker with which it
-	// shares a symptom.
-	minBusyCPUs = 0.1
-	busyFactor  = 2
+	// shares a symptom. The same holds for minBusyTraffic, in bytes per second, because clients can also saturate a
+	// network or a disk.
+	minBusyCPUs    = 0.25
+	minBusyTraffic = 5 << 20
+	busyFactor     = 2
 )
 
 // Report is what a node currently knows about itself and its peers.
@@ -30,6 +32,8 @@ type Report struct {
 	Symptoms []Symptom `json:"symptoms,omitempty"`
 	// CPUs is the mean number of CPUs that the process has used in the last seconds.
 	CPUs float64 `json:"cpus"`
+	// Traffic is the mean number of bytes per second that clients have produced and fetched in that time.
+	Traffic float64 `json:"traffic,omitempty"`
 	// Delay is the mean time by which its timers were late in the last seconds.
 	Delay time.Duration `json:"delay,omitempty"`
 	// ReachesStore is true if the object store has responded in the last seconds, and has not failed recently.
@@ -173,7 +177,7 @@ func (d *diagnoser) findStoppedReplication() {
 		}
 		evidence := slices.DeleteFunc(links, func(o observation) bool { return !o.involves(worst) })
 		isShort := func(o observation) bool { return o.Age < longStallTime }
-		if d.isBusy(worst, evidence) && slices.ContainsFunc(evidence, isShort) {
+		if slices.ContainsFunc(evidence, isShort) && d.excuseAsBusy(worst, evidence) {
 			return
 		}
 		d.blame(worst, evidence)
@@ -195,7 +199,7 @@ func (d *diagnoser) addBrokenLinks(links []observation) {
 func (d *diagnoser) findSlowFollowers() {
 	for _, id := range d.suspects() {
 		evidence := d.matching(operations.CauseSlow, func(o observation) bool { return o.Node == id })
-		if len(peersOf(id, evidence)) >= minWitnesses && !d.isBusy(id, evidence) {
+		if len(peersOf(id, evidence)) >= minWitnesses && !d.excuseAsBusy(id, evidence) {
 			d.blame(id, evidence)
 		}
 	}
@@ -223,12 +227,28 @@ func peersOf(id kafka.NodeID, observations []observation) (peers []kafka.NodeID)
 	return slices.Compact(peers)
 }
 
-// isBusy reports whether a broker works much harder than its peers in the observations. Its clients are then the likely
-// cause, and they would overload its successors too.
-func (d *diagnoser) isBusy(id kafka.NodeID, observations []observation) bool {
+// excuseAsBusy reports whether a broker works much harder than its peers in the observations, and then says so in the
+// result. Its clients are the likely cause, and they would overload its successors too.
+func (d *diagnoser) excuseAsBusy(id kafka.NodeID, observations []observation) bool {
 	own := d.reports[id]
-	worksAsHard := func(peer kafka.NodeID) bool {
-		return d.reports[peer] != nil && busyFactor*d.reports[peer].CPUs > own.CPUs
+	var most Report
+	for _, peer := range peersOf(id, observations) {
+		if r := d.reports[peer]; r != nil {
+			most.CPUs = max(most.CPUs, r.CPUs)
+			most.Traffic = max(most.Traffic, r.Traffic)
+		}
 	}
-	return own != nil && own.CPUs >= minBusyCPUs && !slices.ContainsFunc(peersOf(id, observations), worksAsHard)
+	var load string
+	switch {
+	case own.CPUs >= max(minBusyCPUs, busyFactor*most.CPUs):
+		load = fmt.Sprintf("it uses %.2f CPUs, and its peers at most %.2f", own.CPUs, most.CPUs)
+	case own.Traffic >= max(minBusyTraffic, busyFactor*most.Traffic):
+		load = fmt.Sprintf("its clients transfer %.1f MB/s, and those of its peers at most %.1f",
+			own.Traffic/1e6, most.Traffic/1e6)
+	default:
+		return false
+	}
+	d.result.Unexplained = append(d.result.Unexplained,
+		fmt.Sprintf("broker %d is not demoted, because it is busy: %s", id, load))
+	return true
 }

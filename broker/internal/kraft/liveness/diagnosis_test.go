@@ -101,11 +101,11 @@ func TestDiagnosis(t *testing.T) {
 			e.stall(1, 3)
 			e.stall(2, 3)
 		}},
-		{"a busy follower", "2 unexplained", func(e *evidence) {
+		{"a busy follower", "3 unexplained", func(e *evidence) {
 			e.reports[3].CPUs = 1
 			e.seenByTwo(stalled)
 		}},
-		{"a busy leader", "2 unexplained", func(e *evidence) {
+		{"a busy leader", "3 unexplained", func(e *evidence) {
 			e.reports[3].CPUs = 1
 			e.stall(3, 1, 2)
 		}},
@@ -160,7 +160,11 @@ func TestDiagnosis(t *testing.T) {
 			e.see(3, operations.CauseStore, lostStoreTime, 3)
 			e.reports[4].ReachesStore = true
 		}},
-		{"a slow follower that is busy", "2 unexplained", func(e *evidence) {
+		{"a slow follower with many clients", "3 unexplained", func(e *evidence) {
+			e.reports[3].Traffic = minBusyTraffic
+			e.seenByTwo(slow)
+		}},
+		{"a slow follower that is busy", "3 unexplained", func(e *evidence) {
 			e.reports[3].CPUs = 1
 			e.seenByTwo(slow)
 		}},

@@ -31,6 +31,8 @@ type SamplerOptions struct {
 	Image func() *metadata.Image
 	// Followers returns the progress of the followers since its previous call. It is nil without the broker role.
 	Followers func() []loadreport.Follower
+	// ClientBytes returns the number of bytes that clients have produced and fetched. It is needed with Followers.
+	ClientBytes func() int64
 	// SilentListeners returns the listeners that wait for connections, and have had no traffic for the given time.
 	SilentListeners func(time.Duration) []string
 	// Dial opens a plain connection. If it is nil, TCP is used.
@@ -45,9 +47,9 @@ type Sampler struct {
 	// serving is done once the node has begun to stop.
 	serving     context.Context
 	stopServing context.CancelFunc
-	// Only the goroutine that takes the samples uses followers and cpu.
+	// Only the goroutine that takes the samples uses followers and load.
 	followers followerHistory
-	cpu       cpuHistory
+	load      loadHistory
 
 	mu sync.Mutex // Guards latest. No other lock is acquired while it is held.
 	// latest holds the part of the report that is measured with each sample.
@@ -106,13 +108,15 @@ func (s *Sampler) sample(due time.Time) Report {
 	}
 	s.listeners.follow(s.serving, watchedEndpoints(self, s.o.Image()))
 	symptoms = slices.Concat(symptoms, s.listeners.symptoms(), s.followers.advance(s.o.Followers()),
-		s.cpu.advance(self, cpuSample{at: now, used: cpus.Used(), delay: now.Sub(due)}))
+		s.load.advance(self, loadSample{at: now, used: cpus.Used(), delay: now.Sub(due), clientBytes: s.o.ClientBytes()}))
 	if s.o.Store != nil {
 		if age := s.o.Store.Sample(s.serving); age >= lostStoreTime {
 			symptoms = append(symptoms, Symptom{Cause: operations.CauseStore, Node: self, Age: age})
 		}
 	}
-	return Report{Symptoms: symptoms, CPUs: s.cpu.cpus(), Delay: s.cpu.meanDelay()}
+	report := s.load.means()
+	report.Symptoms = symptoms
+	return report
 }
 
 func (s *Sampler) publish(r Report) {

@@ -30,8 +30,9 @@ const (
 	// followers and its own usual one.
 	minSlowRoundTrip = 20 * time.Millisecond
 	slowFactor       = 10
-	// A broker is starved if its timers are late by minStarvedDelay, although it uses less than minBusyCPUs.
+	// A broker is starved if its timers are late by minStarvedDelay, although it uses less than maxStarvedCPUs.
 	minStarvedDelay = 50 * time.Millisecond
+	maxStarvedCPUs  = 0.1
 	// These constants belong to slowness.
 	slowTime     = 5 * time.Second
 	fastPenalty  = 2
@@ -136,45 +137,50 @@ func (s *slowness) age(sample int) (_ time.Duration, isSymptom bool) {
 	return age, s.score >= minSlowScore && age >= slowTime
 }
 
-// cpuHistory finds out whether the node's own process is starved. It is a deterministic state machine. The zero value
-// is ready to use.
-type cpuHistory struct {
-	// recent holds the last cpuSamples+1 samples at most, and count is the number of all samples.
-	recent []cpuSample
+// loadHistory measures the node's load, and finds out whether its process is starved. It is a deterministic state
+// machine. The zero value is ready to use.
+type loadHistory struct {
+	// recent holds the last loadSamples+1 samples at most, and count is the number of all samples.
+	recent []loadSample
 	count  int
 	slowness
 }
 
-// cpuSamples is the number of samples over which Report.CPUs and Report.Delay are measured.
-const cpuSamples = 6
+// loadSamples is the number of samples over which the load is measured.
+const loadSamples = 6
 
-type cpuSample struct {
+type loadSample struct {
 	at time.Time
 	// used is the CPU time of the process since its start, and delay is how late the sample was taken.
 	used, delay time.Duration
+	// clientBytes is the number of bytes that clients have produced and fetched since the start.
+	clientBytes int64
 }
 
 // advance adds one sample of the node self, and returns the current symptoms.
-func (h *cpuHistory) advance(self kafka.NodeID, latest cpuSample) []Symptom {
+func (h *loadHistory) advance(self kafka.NodeID, latest loadSample) []Symptom {
 	h.count++
-	h.recent = append(h.recent[max(len(h.recent)-cpuSamples, 0):], latest)
-	h.add(h.count, latest.delay >= minStarvedDelay && h.cpus() < minBusyCPUs)
+	h.recent = append(h.recent[max(len(h.recent)-loadSamples, 0):], latest)
+	h.add(h.count, latest.delay >= minStarvedDelay && h.means().CPUs < maxStarvedCPUs)
 	if age, isStarved := h.age(h.count); isStarved {
-		return []Symptom{{Cause: operations.CauseCPU, Node: self, Age: age, Delay: h.meanDelay()}}
+		return []Symptom{{Cause: operations.CauseCPU, Node: self, Age: age, Delay: h.means().Delay}}
 	}
 	return nil
 }
 
-func (h *cpuHistory) cpus() float64 {
+// means returns a report that has only the means of the recent samples.
+func (h *loadHistory) means() Report {
 	first, last := h.recent[0], h.recent[len(h.recent)-1]
-	return float64(last.used-first.used) / float64(max(last.at.Sub(first.at), sampleInterval))
-}
-
-func (h *cpuHistory) meanDelay() (sum time.Duration) {
+	seconds := max(last.at.Sub(first.at), sampleInterval).Seconds()
+	var delays time.Duration
 	for _, s := range h.recent {
-		sum += s.delay
+		delays += s.delay
 	}
-	return sum / time.Duration(len(h.recent))
+	return Report{
+		CPUs:    (last.used - first.used).Seconds() / seconds,
+		Traffic: float64(last.clientBytes-first.clientBytes) / seconds,
+		Delay:   delays / time.Duration(len(h.recent)),
+	}
 }
 
 // followerHistory finds the stalled and the slow followers of one leader. It is a deterministic state machine. The zero

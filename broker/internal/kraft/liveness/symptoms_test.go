@@ -135,11 +135,11 @@ func TestProcessIsStarvedOnlyIfItIsLateAndIdle(t *testing.T) {
 		{"overloaded", time.Second, sampleInterval / 2, 1, 0},
 		{"occasional pauses", time.Second, time.Millisecond, 2, 0},
 	} {
-		var h cpuHistory
-		var sample cpuSample
+		var h loadHistory
+		var sample loadSample
 		var got []Symptom
 		for i := range 100 {
-			sample = cpuSample{at: sample.at.Add(sampleInterval), used: sample.used + test.used}
+			sample = loadSample{at: sample.at.Add(sampleInterval), used: sample.used + test.used}
 			if i%test.lateOneIn == 0 {
 				sample.delay = test.delay
 			}

@@ -13,9 +13,12 @@ import (
 )
 
 const (
-	// blockedClientTime is how long a client waits for a broker with a hung disk before its connection is closed. The
-	// client would otherwise retry only after its request timeout, which is 30 s in Java.
+	// blockedClientTime is how long a client waits for a sick broker before its connection is closed. The client would
+	// otherwise retry only after its request timeout, which is 30 s in Java.
 	blockedClientTime = time.Second
+	// dismissalTime is how long a broker closes the connections of silent listeners after it was demoted for one. Its
+	// last responses delay that silence.
+	dismissalTime = 5 * time.Second
 	// hungStopGrace is how long the shutdown of a node may take if one of its disks already hangs.
 	hungStopGrace = 5 * time.Second
 	// hungStopTime is how long a disk must have hung if it began to do so during the shutdown. It is long, because the
@@ -23,9 +26,30 @@ const (
 	hungStopTime = time.Minute
 )
 
-// isolateHungDisks keeps the disks among the symptoms from blocking the broker's other disks and its clients. It does
-// not block.
-func (b *brokerServer) isolateHungDisks(server *network.Server, symptoms []liveness.Symptom) {
+// isolation keeps a broker's hung disks and unreachable listeners from blocking its other disks and its clients.
+type isolation struct {
+	broker *brokerServer
+	server *network.Server
+	// unreachableSince is the time at which the broker has learned that it is demoted for a listener, or zero.
+	unreachableSince time.Time
+}
+
+// update must be called with the symptoms of each sample. It does not block.
+func (i *isolation) update(symptoms []liveness.Symptom) {
+	demotion, isDemoted := i.broker.meta.metadata.Image().Demotion(i.broker.shared.nodeID())
+	i.isolateHungDisks(symptoms, isDemoted)
+	switch {
+	case demotion.Cause != operations.CauseListener:
+		i.unreachableSince = time.Time{}
+	case i.unreachableSince.IsZero():
+		i.unreachableSince = time.Now()
+	case time.Since(i.unreachableSince) < dismissalTime:
+		i.server.AbortSilent(blockedClientTime) // Packets may still pass in that direction.
+	}
+}
+
+func (i *isolation) isolateHungDisks(symptoms []liveness.Symptom, isDemoted bool) {
+	b, server := i.broker, i.server
 	var paths []string
 	for _, s := range symptoms {
 		if s.Cause == operations.CauseDisk {
@@ -35,7 +59,7 @@ func (b *brokerServer) isolateHungDisks(server *network.Server, symptoms []liven
 	b.replicas.SetHungDirs(paths)
 	// Close connections only if a retry can succeed, because a producer without idempotence may create a duplicate.
 	hung, working := b.logs.CountHungDirs()
-	hasAlternative := working > 0 || b.meta.metadata.Image().IsDemoted(b.shared.nodeID())
+	hasAlternative := working > 0 || isDemoted
 	if b.lifecycle.MissesDemotion() {
 		server.AbortWaiting(blockedClientTime)
 	} else if hung > 0 && hasAlternative {
