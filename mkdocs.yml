@@ -255,6 +255,7 @@ nav:
           - internals/reliability/simulation.md
           - internals/reliability/crash.md
           - internals/reliability/cluster.md
+          - internals/reliability/sick-brokers.md
           - internals/reliability/platform.md
           - internals/reliability/recovery.md
           - internals/reliability/hostile.md

@@ -204,7 +204,7 @@ func markDestructive(root *cobra.Command, env *cmdline.Env) {
 	for _, path := range []string{
 		"acls deny", "cluster features downgrade", "cluster unregister", "configs set", "configs unset",
 		"partitions cancel", "quotas delete", "tokens expire", "topics alter",
-		"users set", "mirrors alter", "mirrors promote", "delayed cancel",
+		"users set", "mirrors alter", "mirrors promote", "delayed cancel", "cluster demote",
 	} {
 		cmd, _, _ := root.Find(strings.Fields(path)) // A test checks that these commands exist and are marked.
 		cmdline.MarkDestructive(env, cmd)

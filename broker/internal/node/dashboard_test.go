@@ -68,6 +68,9 @@ func TestDashboardAndAlertsUseMetricsThatExist(t *testing.T) {
 			if strings.Contains(expr, "moldau_streams_") {
 				continue // Applications export these metrics. The tests of package streams check these alerts.
 			}
+			if strings.Contains(expr, "moldau_node_demoted") {
+				continue // TestHungDiskDoesNotBlockTheOtherDisk checks these alerts.
+			}
 			for _, problem := range checkQuery(expr, known) {
 				t.Errorf("%s: %s: %s", what, expr, problem)
 			}

@@ -2,9 +2,8 @@ package node
 
 import (
 	"context"
+	"maps"
 	"net"
-	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync"
@@ -67,7 +66,8 @@ func TestHungDiskDoesNotBlockTheOtherDisk(t *testing.T) {
 	}
 	onDiskA := func(topic string) (partitions []int32) {
 		for _, p := range all {
-			if log, ok := sick.broker.logs.Log(kafka.TopicPartition{Topic: topic, Partition: p}); ok && log.LogDir() == "/a" {
+			log, ok := sick.broker.logs.Log(kafka.TopicPartition{Topic: topic, Partition: p})
+			if ok && log.LogDir() == "/a" {
 				partitions = append(partitions, p)
 			}
 		}
@@ -86,10 +86,12 @@ func TestHungDiskDoesNotBlockTheOtherDisk(t *testing.T) {
 	})
 	must.OK(t, writeToEach(ctx, client, "strict", strict...))
 	must.OK(t, writeToEach(ctx, client, "single", single...))
-	metrics := httptest.NewRecorder()
-	sick.Handler().ServeHTTP(metrics, httptest.NewRequestWithContext(ctx, http.MethodGet, "/metrics", nil))
-	if !strings.Contains(metrics.Body.String(), "moldau_symptom_age_seconds{") {
-		t.Errorf("the metrics lack the symptom: %d", metrics.Code)
+	known := seriesOf(sick.scrape())
+	maps.Copy(known, seriesOf(c.nodes[c.awaitActiveController()].scrape()))
+	for _, expr := range alertQueries(t) {
+		if problems := checkQuery(expr, known); len(problems) > 0 && strings.Contains(expr, "moldau_node_demoted") {
+			t.Errorf("%s: %v", expr, problems)
+		}
 	}
 
 	end()

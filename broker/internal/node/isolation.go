@@ -74,6 +74,7 @@ func (n *Node) stopParts(ctx context.Context) error {
 	if n.sampler == nil {
 		return s.tasks.Stop(ctx)
 	}
+	defer n.stopSampler()
 	stopped := make(chan error, 1)
 	go func() { stopped <- s.tasks.Stop(ctx) }()
 	for began := time.Now(); ; {

@@ -41,7 +41,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 		return nil, err
 	}
 	s := newSharedServer(resolved)
-	n := &Node{shared: s, stopSampler: func() {}}
+	n := &Node{shared: s}
 	starting, cancel := s.tasks.CancelOnFailure(ctx)
 	defer cancel()
 	if err := n.start(starting); err != nil {
@@ -105,7 +105,6 @@ func (n *Node) Shutdown(ctx context.Context) error {
 		n.WaitUntilSafeToStop(ctx)
 		n.shared.health.SetStopping()
 		n.shutdownErr = n.stopParts(ctx)
-		n.stopSampler()
 	})
 	return n.shutdownErr
 }

@@ -26,9 +26,9 @@ import (
 const (
 	// hangCheckInterval is how often awaitDisk checks whether a disk hangs.
 	hangCheckInterval = 100 * time.Millisecond
-	// foreignHangPatience is how long awaitDisk waits while another disk than that of the log hangs. The call may be
+	// otherDiskTimeout is how long awaitDisk waits while another disk than that of the log hangs. The call may be
 	// waiting for a lock that all disks share.
-	foreignHangPatience = time.Second
+	otherDiskTimeout = time.Second
 )
 
 // errDiskHangs is the error for a partition whose work would have to wait for a disk that hangs.
@@ -109,7 +109,7 @@ func awaitDisk[T any](m *Manager, c diskCall, call func() (T, error)) (T, error)
 		case <-time.After(hangCheckInterval):
 		}
 		hung, _ := m.options.Logs.CountHungDirs()
-		mayWaitForOtherDisk := hung > 0 && waited >= foreignHangPatience
+		mayWaitForOtherDisk := hung > 0 && waited >= otherDiskTimeout
 		if isOwnDiskHung() || mayWaitForOtherDisk {
 			m.postponed.abandon(c, finished)
 			return none, errDiskHangs

@@ -46,8 +46,8 @@ var moldauKeys = []Key{
 	{
 		Name: "moldau.demotion.auto.enable", Type: Boolean, Default: true, Importance: Medium, Dynamic: ClusterWide,
 		MoldauOnly: true,
-		Doc: "Whether the active controller demotes a node whose disk hangs, whose links are broken, or that has " +
-			"become very slow. If false, it only reports such nodes.",
+		Doc: "Whether the active controller demotes a node whose disk hangs, whose links are broken, that has " +
+			"lost the object store, or that has become very slow. If false, it only reports such nodes.",
 	},
 	{
 		Name: "moldau.sasl.jaas.file", Type: String, Importance: Low, MoldauOnly: true,

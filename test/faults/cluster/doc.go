@@ -6,6 +6,9 @@
 // each fault, the cluster must recover. Package history then checks the clients' observations, and the files of all
 // replicas are compared.
 //
+// A second test, "make sick", injects the faults that leave a node running, and compares the outages with those of
+// Apache Kafka.
+//
 // The test runs in its own network, mount and PID namespaces and keeps its disks in memory. No packet can leave these
 // namespaces, and the kernel removes all resources when the test exits for any reason. This requires Linux and root, so
 // the test runs only if the -binary flag is set.

@@ -57,8 +57,8 @@ type cluster struct {
 type options struct {
 	// timeouts holds the nodes' settings for failure detection.
 	timeouts []string
-	// isProduction gives each node two disks and a listener for replication, and leaves the timeouts of the client
-	// libraries at their defaults.
+	// isProduction adds a second disk and a listener for replication to each node, and leaves the timeouts of the
+	// producers at their defaults.
 	isProduction bool
 	// kafka, if not nil, is the Apache Kafka that runs in place of Moldau. Its nodes cannot be restarted.
 	kafka *apachekafka.Install

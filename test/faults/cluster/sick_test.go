@@ -28,8 +28,8 @@ var sickReport = flag.String("sick-report", "",
 const (
 	// sickNodeBound is the longest time for which a sick node may block the writes of a new client.
 	sickNodeBound = 15 * time.Second
-	// sickNodePatience is the time after which a measurement gives up.
-	sickNodePatience = time.Minute
+	// outageTimeout is the time after which a measurement ends without a result.
+	outageTimeout = time.Minute
 	// A slowdown's latency is measured for latencyWindow, before the fault and after slowdownSettling.
 	latencyWindow    = 10 * time.Second
 	slowdownSettling = 20 * time.Second
@@ -39,13 +39,13 @@ const (
 // outage holds the measurements of one injection of a sickness.
 type outage struct {
 	// blocked holds the time until a new client could write to every partition, followed by that for each of the
-	// libraries. A time is at most sickNodePatience.
+	// libraries. A time is at most outageTimeout.
 	blocked []time.Duration
 	// before and during are the 99th percentiles of the produce latency. Only a slowdown has them.
 	before, during time.Duration
 }
 
-// This test leaves the timeouts of the nodes and the clients at their defaults.
+// This test leaves the timeouts of the nodes and the producers at their defaults.
 func TestSickNodeDoesNotStopTheCluster(t *testing.T) {
 	if *security != "" {
 		return // The security settings do not cover the replication listener.
@@ -111,7 +111,7 @@ func (c *cluster) measureOutage(s sickness) (o outage) {
 	healthy := c.others(victim)
 	defer s.inject(c, victim)()
 	began := time.Now()
-	ctx, cancel := context.WithTimeout(c.t.Context(), sickNodePatience)
+	ctx, cancel := context.WithTimeout(c.t.Context(), outageTimeout)
 	defer cancel()
 	o.blocked = make([]time.Duration, 1+len(c.load.trackers))
 	var measuring sync.WaitGroup
@@ -121,11 +121,11 @@ func (c *cluster) measureOutage(s sickness) (o outage) {
 			for w.ackedUpTo(mark) != nil && ctx.Err() == nil {
 				time.Sleep(50 * time.Millisecond)
 			}
-			o.blocked[1+i] = min(time.Since(began), sickNodePatience)
+			o.blocked[1+i] = min(time.Since(began), outageTimeout)
 		})
 	}
 	c.awaitNewClient(ctx, healthy)
-	o.blocked[0] = min(time.Since(began), sickNodePatience)
+	o.blocked[0] = min(time.Since(began), outageTimeout)
 	measuring.Wait()
 	return o
 }
@@ -197,7 +197,7 @@ const sickIntroduction = `# Sick brokers
 Written by ` + "`make sick ROUNDS=%d`" + ` on %s, %s/%s, %d CPUs, with Apache Kafka %s.
 
 Three combined nodes each have a network namespace, two ext4 file systems and a separate listener for replication.
-Partitions have three replicas, of which two must be in sync. The timeouts of the nodes and the clients have their
+Partitions have three replicas, of which two must be in sync. The timeouts of the nodes and the producers have their
 defaults. One node gets a fault that leaves its process running. The load and the checks after each fault are those of
 the [cluster faults](cluster.md): no acknowledged record was lost, duplicated or reordered.
 
@@ -235,7 +235,7 @@ func renderSickReport(own, rival map[string][]outage, kafkaVersion string) strin
 			for _, o := range outages {
 				worst = max(worst, o.blocked[i])
 			}
-			if worst == sickNodePatience {
+			if worst == outageTimeout {
 				cells = append(cells, fmt.Sprintf("over %.0f s", worst.Seconds()))
 			} else {
 				cells = append(cells, fmt.Sprintf("%.1f s", worst.Seconds()))
@@ -248,7 +248,8 @@ func renderSickReport(own, rival map[string][]outage, kafkaVersion string) strin
 		func(outages []outage) []string {
 			worst := slices.MaxFunc(outages, func(a, b outage) int { return int(a.during - b.during) })
 			return []string{
-				fmt.Sprintf("%.1f ms", worst.before.Seconds()*1000), fmt.Sprintf("%.1f ms", worst.during.Seconds()*1000),
+				fmt.Sprintf("%.1f ms", worst.before.Seconds()*1000),
+				fmt.Sprintf("%.1f ms", worst.during.Seconds()*1000),
 			}
 		})
 	return b.String()

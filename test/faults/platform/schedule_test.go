@@ -37,6 +37,7 @@ func allFaults() []fault {
 		{name: "pause-load", inject: pauseLoad},
 		{name: "rolling-restart", inject: restartAllNodes},
 		{name: "decommission", inject: replaceNode},
+		{name: "demote-node", inject: demoteNode},
 		{name: "quotas", inject: throttleUsers},
 		{name: "settings", inject: changeSettings},
 		{name: "listener", inject: addListener},

@@ -32,8 +32,11 @@ func (f *flakyStore) Open(ctx context.Context, _ string, _, _ int64) (io.ReadClo
 	return nil, fs.ErrNotExist
 }
 
-// watchTest runs a test in virtual time. sample takes samples for a duration, and returns the last one.
-func watchTest(t *testing.T, test func(t *testing.T, f *flakyStore, s *Store, sample func(time.Duration) time.Duration)) {
+// sampler takes samples for a duration, and returns the last one.
+type sampler func(time.Duration) time.Duration
+
+// watchTest runs a test in virtual time.
+func watchTest(t *testing.T, test func(t *testing.T, f *flakyStore, s *Store, sample sampler)) {
 	t.Helper()
 	bubble.Test(t, func(t *testing.T) {
 		f := new(flakyStore)
@@ -50,7 +53,7 @@ func watchTest(t *testing.T, test func(t *testing.T, f *flakyStore, s *Store, sa
 }
 
 func TestFailedRequestCausesOneProbe(t *testing.T) {
-	watchTest(t, func(t *testing.T, f *flakyStore, s *Store, sample func(time.Duration) time.Duration) {
+	watchTest(t, func(t *testing.T, f *flakyStore, s *Store, sample sampler) {
 		if got := sample(time.Minute); got != 0 || f.reads.Load() != 0 {
 			t.Errorf("an idle store is unreachable for %v after %d probes", got, f.reads.Load())
 		}
@@ -62,7 +65,7 @@ func TestFailedRequestCausesOneProbe(t *testing.T) {
 }
 
 func TestLostStoreIsProbedUntilItResponds(t *testing.T) {
-	watchTest(t, func(t *testing.T, f *flakyStore, s *Store, sample func(time.Duration) time.Duration) {
+	watchTest(t, func(t *testing.T, f *flakyStore, s *Store, sample sampler) {
 		f.isDown.Store(true)
 		_ = s.Replace(t.Context(), "key", nil)
 		if got, want := sample(time.Minute), time.Minute-suspicionTime; got != want {

@@ -249,3 +249,14 @@ func TestDemotedBrokerIsNotFencedAtTheCostOfAnUncleanElection(t *testing.T) {
 		}
 	}
 }
+
+func TestCancellationResetsTheRelapses(t *testing.T) {
+	b := withDemotableBrokers(t, "", "[1, 2, 3]")
+	b.diagnoseSick(operations.CauseSlow, 1)
+	b.runFor(firstRecoveryTime)
+	b.diagnoseSick(operations.CauseSlow, 1)
+	b.alterDemotion(1, true)
+	b.diagnoseSick(operations.CauseSlow, 1)
+	b.runFor(firstRecoveryTime)
+	b.expectDemoted()
+}

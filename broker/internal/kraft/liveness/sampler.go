@@ -107,8 +107,9 @@ func (s *Sampler) sample(due time.Time) Report {
 		return Report{Symptoms: symptoms}
 	}
 	s.listeners.follow(s.serving, watchedEndpoints(self, s.o.Image()))
-	symptoms = slices.Concat(symptoms, s.listeners.symptoms(), s.followers.advance(s.o.Followers()),
-		s.load.advance(self, loadSample{at: now, used: cpus.Used(), delay: now.Sub(due), clientBytes: s.o.ClientBytes()}))
+	load := loadSample{at: now, used: cpus.Used(), delay: now.Sub(due), clientBytes: s.o.ClientBytes()}
+	symptoms = slices.Concat(
+		symptoms, s.listeners.symptoms(), s.followers.advance(s.o.Followers()), s.load.advance(self, load))
 	if s.o.Store != nil {
 		if age := s.o.Store.Sample(s.serving); age >= lostStoreTime {
 			symptoms = append(symptoms, Symptom{Cause: operations.CauseStore, Node: self, Age: age})

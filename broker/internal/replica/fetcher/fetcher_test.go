@@ -301,3 +301,15 @@ func TestThrottleDoesNotShortenAPause(t *testing.T) {
 		t.Error("the pause has not ended")
 	}
 }
+
+func TestResponseIsIgnoredForAPartitionThatHasLeftAndReturned(t *testing.T) {
+	f, now := New(time.Second), time.Unix(1000, 0)
+	f.Follow(keyOf(0), 5, stateOf(10, 4))
+	f.Next(now)
+	f.Unfollow(keyOf(0))
+	f.Follow(keyOf(0), 5, stateOf(20, 5))
+	f.RequestSucceeded(1)
+	if step, _ := f.HandlePartition(keyOf(0), nil, true, now); step != Ignore {
+		t.Errorf("got the step %v for an outdated divergence", step)
+	}
+}
