@@ -503,7 +503,7 @@ platform-soak: build $(CONNECT_SERVERS)/postgresql/complete ## check that pipeli
 	$(E2E) -v -timeout 0 -run SteadyLoad ./test/faults/platform $(BINARY) -duration $(or $(DURATION),2h) \
 	  -report $(CURDIR)/docs/internals/reliability $(PLATFORM)
 
-overload: build ## check for DURATION that saturated CPUs cause no broker to be fenced (Linux)
+overload: build ## check for DURATION that saturated CPUs and overload cause no broker to be fenced or demoted (Linux)
 	$(E2E) -v -timeout 0 ./test/faults/overload $(BINARY) -duration $(or $(DURATION),1h)
 
 soak: build ## run a mixed load for DURATION; writes docs/internals/reliability/soak.md

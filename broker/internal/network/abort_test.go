@@ -47,9 +47,7 @@ func TestAbortEndsOnlyTheSelectedConnections(t *testing.T) {
 		s.AbortBlocked(time.Hour)
 		s.AbortWaiting(time.Hour)
 		s.AbortSilent(time.Hour)
-		if n := s.Connections(); n < 2 {
-			t.Fatalf("%d connections are left", n)
-		}
+		must.Eventually(t, "the server has finished the first request", func() bool { return s.Stats().InFlight == 1 })
 		s.AbortBlocked(0)
 		blocked.expectAborted()
 

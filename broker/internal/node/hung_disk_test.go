@@ -115,7 +115,7 @@ func TestHungDiskDoesNotBlockTheShutdown(t *testing.T) {
 	node := must.Get(Start(t.Context(), n.cfg))(t)
 	n.Node = node
 	n.createTopic("t", 2, nil)
-	client, address := n.client(kgo.RecordPartitioner(kgo.ManualPartitioner())), node.Addr("PLAINTEXT").String()
+	client, address := n.client(kgo.RecordPartitioner(kgo.ManualPartitioner())), node.Addr("CONTROLLER").String()
 	must.OK(t, writeToEach(t.Context(), client, "t", 0, 1))
 
 	end := hangDirB(t, files)

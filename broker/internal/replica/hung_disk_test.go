@@ -89,6 +89,15 @@ func TestHungDisk(t *testing.T) {
 		expect(t, "reports after the hang", reports, 1)
 	})
 
+	withCase(t, "postpones a deletion", func(t *testing.T, fx *fixture) {
+		fx.create(1)
+		end := fx.hangData(0)
+		fx.removeEvents()
+		time.Sleep(time.Minute)
+		end()
+		expect(t, "logs", len(fx.logs.Logs()), 0)
+	})
+
 	withCase(t, "postpones a deletion, and the topic that follows", func(t *testing.T, fx *fixture) {
 		fx.append(fx.create(1), 1, AcksAll)
 		end := fx.hangData(0)

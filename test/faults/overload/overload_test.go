@@ -41,14 +41,16 @@ const (
 // counters holds the results of a run.
 type counters struct {
 	fenced, lateResponses, elections, acked, failed atomic.Int64
+	symptoms, demotions, bypasses                   atomic.Int64
 	// longestLatency is the highest produce latency since the last report, in nanoseconds.
 	longestLatency atomic.Int64
 }
 
 func (c *counters) String() string {
 	return fmt.Sprintf("%d brokers fenced, %d late responses to probes, %d controller elections, "+
-		"%d records acknowledged, %d failed",
-		c.fenced.Load(), c.lateResponses.Load(), c.elections.Load(), c.acked.Load(), c.failed.Load())
+		"%d symptoms, %d demotions, %d links bypassed, %d records acknowledged, %d failed",
+		c.fenced.Load(), c.lateResponses.Load(), c.elections.Load(),
+		c.symptoms.Load(), c.demotions.Load(), c.bypasses.Load(), c.acked.Load(), c.failed.Load())
 }
 
 func TestNoLiveBrokerIsFencedWhileTheCPUsAreSaturated(t *testing.T) {
@@ -81,8 +83,8 @@ func TestNoLiveBrokerIsFencedWhileTheCPUsAreSaturated(t *testing.T) {
 		default:
 		}
 	}
-	if c.fenced.Load() > 0 || c.failed.Load() > 0 || c.acked.Load() == 0 {
-		t.Error("want acknowledged records, no failed records and no fenced brokers")
+	if c.fenced.Load() > 0 || c.demotions.Load() > 0 || c.failed.Load() > 0 || c.acked.Load() == 0 {
+		t.Error("want acknowledged records, no failed records, and no fenced or demoted brokers")
 	}
 }
 
@@ -98,6 +100,9 @@ func (w logWatcher) Write(line []byte) (int, error) {
 		"Fencing broker":                         &w.counters.fenced,
 		"A broker has responded to a probe late": &w.counters.lateResponses,
 		"Elected leader of the metadata quorum":  &w.counters.elections,
+		"This node sees a symptom":               &w.counters.symptoms,
+		"Demoting a node":                        &w.counters.demotions,
+		"Bypassing a broken link":                &w.counters.bypasses,
 	} {
 		// The nodes fence each other when the test kills them at its end.
 		if text := string(line); strings.Contains(text, message) && w.t.Context().Err() == nil {
@@ -109,7 +114,9 @@ func (w logWatcher) Write(line []byte) (int, error) {
 }
 
 func startCluster(t *testing.T, c *counters) *moldau.Cluster {
-	cluster := moldau.NewCluster(t, nodes, moldau.Options{Binary: *binary})
+	cluster := moldau.NewCluster(t, nodes, moldau.Options{
+		Binary: *binary, Overrides: []string{"log.retention.check.interval.ms=2000"},
+	})
 	for _, n := range cluster.Nodes {
 		n.Log = logWatcher{t: t, node: n.ID, counters: c}
 	}
