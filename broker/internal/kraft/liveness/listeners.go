@@ -139,7 +139,7 @@ func (w *listenerWatch) record(ctx context.Context, e endpoint, isFailing bool, 
 
 // hold waits until the connection ends or ctx is done, and closes it.
 func hold(ctx context.Context, conn net.Conn) {
-	defer conn.Close()
+	defer func() { _ = conn.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	if tcp, ok := conn.(interface {
 		SetKeepAliveConfig(net.KeepAliveConfig) error
