@@ -149,8 +149,8 @@ sim-large: ## simulate 1,000 brokers through the loss of a rack and a full outag
 sim-planted: ## plant bugs one at a time, and check that the simulations catch them
 	$(GO) test -count 1 -timeout 1h -v -tags planted ./broker/internal/sim
 
-$(LINT): tools/go.mod
-	cd tools && $(GO) build -o ../$(LINT) github.com/golangci/golangci-lint/v2/cmd/golangci-lint
+$(LINT): tools/lint/go.mod
+	cd tools/lint && $(GO) build -o ../../$(LINT) github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 
 lint: $(LINT) ### run the linters
 	$(LINT) run ./...
@@ -172,10 +172,10 @@ bin/docs-venv/complete: tools/docs/requirements.txt
 	$(@D)/bin/pip install -q -r $<
 	@touch $@
 
-docs: bin/docs-venv/complete ## build the documentation site into bin/site; a broken link is an error (needs Python 3)
+docs: bin/docs-venv/complete ## build the documentation site into bin/site; a broken link is an error (needs Python 3.15)
 	$(MKDOCS) build
 
-docs-serve: bin/docs-venv/complete ## serve the documentation on localhost:8000 and rebuild it after each edit (needs Python 3)
+docs-serve: bin/docs-venv/complete ## serve the documentation on localhost:8000 and rebuild it after each edit (needs Python 3.15)
 	$(MKDOCS) serve --no-strict
 
 # The built pages of the console are committed, so only people who change them need Node.
@@ -267,26 +267,26 @@ $(JARS): test/harness/apachekafka/pom.xml test/harness/apachekafka/tools/pom.xml
 	mvn -q -B -f $(word 2,$^) dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/$(dir $(JARS))tools
 	@touch $(JARS)
 
-exchange: build $(NEEDJARS) bin/clients/python/complete ## move data directories and applications between Apache Kafka and Moldau (needs Java 17, Maven and Python 3)
+exchange: build $(NEEDJARS) bin/clients/python/complete ## move data directories and applications between Apache Kafka and Moldau (needs Java 25, Maven and Python 3.15)
 	$(WITHJARS) $(E2E) -timeout 20m ./test/interop/exchange $(BINARY) -python $(CURDIR)/bin/clients/python/bin/python
 
-mixed: build $(NEEDJARS) ## run mixed clusters and migrate them in both directions under load (needs Java 17 and Maven)
+mixed: build $(NEEDJARS) ## run mixed clusters and migrate them in both directions under load (needs Java 25 and Maven)
 	$(WITHJARS) $(E2E) -timeout 40m ./test/interop/mixed $(BINARY)
 
-compat: build $(NEEDJARS) ## compare responses with Apache Kafka's; writes docs/internals/kafka-comparison.md (needs Java 17 and Maven)
+compat: build $(NEEDJARS) ## compare responses with Apache Kafka's; writes docs/internals/kafka-comparison.md (needs Java 25 and Maven)
 	$(WITHJARS) $(E2E) -timeout 20m ./test/interop/compat $(BINARY) -answers $(CURDIR)/docs/internals/kafka-comparison.md
 	$(WITHJARS) $(GOTEST) -count 1 -timeout 20m ./broker/internal/node -run 'ACLsLikeApacheKafka|AuthorizationMatrix'
 
-scripts: build $(NEEDJARS) ## compare kafka-topics and the other scripts with the Java tools (needs Java 17 and Maven)
+scripts: build $(NEEDJARS) ## compare kafka-topics and the other scripts with the Java tools (needs Java 25 and Maven)
 	$(WITHJARS) $(E2E) -timeout 20m ./test/interop/scripts $(BINARY)
 
-ecosystem: build $(NEEDJARS) ## run Kafka Streams, Connect and a schema registry (REGISTRY) on both brokers (needs Java 17 and Maven)
+ecosystem: build $(NEEDJARS) ## run Kafka Streams, Connect and a schema registry (REGISTRY) on both brokers (needs Java 25 and Maven)
 	mvn -q -B -f test/interop/ecosystem/pom.xml dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/bin/ecosystem
 	javac -proc:none -cp 'bin/ecosystem/*' -d bin/ecosystem test/interop/ecosystem/testdata/*.java
 	$(WITHJARS) $(E2E) -timeout 40m -v ./test/interop/ecosystem $(BINARY) -jars $(CURDIR)/bin/ecosystem \
 	  -registry '$(REGISTRY)'
 
-schemas: build $(NEEDJARS) ## test the schema registry against Apache Avro, on Apache Kafka and during failovers (needs Java 17 and Maven)
+schemas: build $(NEEDJARS) ## test the schema registry against Apache Avro, on Apache Kafka and during failovers (needs Java 25 and Maven)
 	mvn -q -B -f internal/schema/testdata/avro/pom.xml dependency:copy-dependencies -DoutputDirectory=$(CURDIR)/bin/avro
 	AVRO_LIBS=$(CURDIR)/bin/avro $(GO) test -count 1 -run ApacheAvro ./internal/schema
 	$(WITHJARS) $(E2E) -run TestRegistr ./test/e2e/process $(BINARY) -registry-faults 6
@@ -310,10 +310,10 @@ bin/clients/python/complete: test/interop/clients/python/requirements.txt
 
 # BENCH holds flags of the runner and the names of benchmark groups (default: those of the performance page).
 # ROUNDS is the number of repetitions.
-bench: build $(NEEDJARS) $(BENCH_NEEDS) ## benchmark Moldau and Apache Kafka; writes docs/performance.md (Linux, Java 17, Maven; 70 minutes)
+bench: build $(NEEDJARS) $(BENCH_NEEDS) ## benchmark Moldau and Apache Kafka; writes docs/performance.md (Linux, Java 25, Maven; 70 minutes)
 	$(WITHJARS) $(GO) run ./test/perf $(if $(ROUNDS),-rounds $(ROUNDS)) $(BENCH)
 
-crash: build $(NEEDJARS) ## inject ROUNDS kills and power failures under load; writes docs/internals/reliability/crash.md (needs Java 17 and Maven)
+crash: build $(NEEDJARS) ## inject ROUNDS kills and power failures under load; writes docs/internals/reliability/crash.md (needs Java 25 and Maven)
 	$(WITHJARS) $(E2E) -timeout 2h ./test/faults/crash $(BINARY) -rounds $(or $(ROUNDS),50) \
 	  -report $(CURDIR)/docs/internals/reliability/crash.md
 
@@ -362,7 +362,7 @@ bin/lake/jars/complete: $(LAKE)/pom.xml $(wildcard $(LAKE)/testdata/*.java)
 	javac -proc:none -cp '$(@D)/*' -d $(@D) $(filter %.java,$^)
 	@touch $@
 
-lake-test: build bin/lake/venv/complete bin/lake/jars/complete ## read Iceberg tables with three engines, also after KILLS kills (needs Java 17, Maven, Python 3 and minio)
+lake-test: build bin/lake/venv/complete bin/lake/jars/complete ## read Iceberg tables with three engines, also after KILLS kills (needs Java 25, Maven, Python 3.15 and minio)
 	$(E2E) -timeout 30m -v ./$(LAKE) $(BINARY) -tools $(CURDIR)/bin/lake $(if $(KILLS),-kills $(KILLS))
 
 CONNECT := test/interop/connect
@@ -379,12 +379,12 @@ bin/connect/%/complete: $(CONNECT)/%/pom.xml
 database-test: $(DATABASES) ## test the database connectors and the PostgreSQL dialect against real servers (needs micromamba and APT)
 	$(E2E) -count 1 $(call tagged,e2e,$(addprefix ./internal/connect/connectors/,postgres mysql jdbc) ./$(CONNECT)/values ./internal/sql/pgwire) -skip '^Test(MySQL|Slow)'
 
-connect-test: build $(ALL_SERVERS) ## test connectors against real servers, with faults (needs micromamba, APT, Java 17 and minio)
+connect-test: build $(ALL_SERVERS) ## test connectors against real servers, with faults (needs micromamba, APT, Java 25 and minio)
 	MOLDAU_TESTS=full $(E2E) -count 1 -timeout 20m ./internal/connect/connectors/... ./$(CONNECT)/values
 	$(E2E) -timeout 20m ./$(CONNECT)/process ./examples/cdc $(BINARY)
 	$(E2E) -timeout 1h ./$(CONNECT)/pipeline $(BINARY) $(if $(KILLS),-kills $(KILLS))
 
-connect-java-test: $(NEEDJARS) $(ALL_SERVERS) $(patsubst %,bin/connect/%/complete,worker debezium databases) ## compare Connect with a Java worker and Java's connectors (needs Java 17, Maven, micromamba and APT)
+connect-java-test: $(NEEDJARS) $(ALL_SERVERS) $(patsubst %,bin/connect/%/complete,worker debezium databases) ## compare Connect with a Java worker and Java's connectors (needs Java 25, Maven, micromamba and APT)
 	$(WITHJARS) $(E2E) -timeout 20m ./$(CONNECT)/worker -jars $(CURDIR)/bin/connect/worker
 	$(E2E) -timeout 20m ./$(CONNECT)/data ./$(CONNECT)/debezium -jars $(CURDIR)/bin/connect/debezium
 	$(E2E) -timeout 20m ./$(CONNECT)/databases -jars $(CURDIR)/bin/connect/databases
@@ -409,17 +409,20 @@ bin/sql/node/complete: $(SQL)/package.json
 
 SQL_CLIENTS := bin/sql/node/complete bin/sql/venv/complete bin/sql/jars/complete
 
-sql-test: build $(NEEDJARS) $(SQL_CLIENTS) ## test the SQL service with real clients (needs psql, Java 17, Maven, Python 3 and Node)
+sql-test: build $(NEEDJARS) $(SQL_CLIENTS) ## test the SQL service with real clients (needs psql, Java 25, Maven, Python 3.15 and Node)
 	$(WITHJARS) $(E2E) ./$(SQL) $(BINARY) -tools $(CURDIR)/bin/sql -skip '^TestAnalysts'
 
 ANALYSTS_TOOLS := bin/sql/pandas/complete bin/sql/superset/complete
 
+# Superset's dependencies do not install on a current Python.
+bin/sql/pandas/complete: PYTHON = python3
+bin/sql/superset/complete: PYTHON = python3.11
 $(ANALYSTS_TOOLS): bin/sql/%/complete: $(SQL)/%-requirements.txt
-	python3 -m venv --clear $(@D)
+	$(PYTHON) -m venv --clear $(@D)
 	$(@D)/bin/pip install -q --no-compile -r $<
 	@touch $@
 
-analysts-test: build $(ANALYSTS_TOOLS) ## run pandas and Superset against the PostgreSQL listener (needs Python 3.11 and libpq)
+analysts-test: build $(ANALYSTS_TOOLS) ## run pandas and Superset against the PostgreSQL listener (needs Python 3.15, Python 3.11 and libpq)
 	$(E2E) -timeout 20m ./$(SQL) $(BINARY) -tools $(CURDIR)/bin/sql -run '^TestAnalysts'
 
 STREAMS := test/interop/streams
@@ -430,7 +433,7 @@ bin/streams/complete: $(STREAMS)/pom.xml $(wildcard $(STREAMS)/testdata/*.java)
 	javac -proc:none -cp '$(@D)/*' -d $(@D) $(filter %.java,$^)
 	@touch $@
 
-streams-test: build $(NEEDJARS) bin/streams/complete ## compare package streams with Kafka Streams on CASES random topologies, and test handovers (needs Java 17 and Maven)
+streams-test: build $(NEEDJARS) bin/streams/complete ## compare package streams with Kafka Streams on CASES random topologies, and test handovers (needs Java 25 and Maven)
 	$(WITHJARS) $(E2E) -timeout 2h -parallel 8 ./$(STREAMS) $(BINARY) -jars $(CURDIR)/bin/streams \
 	  $(if $(CASES),-cases $(CASES)) $(if $(FIRST_CASE),-seed $(FIRST_CASE))
 
@@ -456,18 +459,19 @@ $(KAFKA_ADAPTERS): bin/kafka-tests/%/adapter/complete: bin/kafka-tests/%/jars/co
 	@touch $@
 
 # TESTS holds flags and patterns: see test/interop/kafkatests/README.md.
-kafka-tests: build $(KAFKA_ADAPTERS) ## run Apache Kafka's own integration tests, or those in TESTS (Linux, iproute2, Java 17, Maven; takes hours)
+kafka-tests: build $(KAFKA_ADAPTERS) ## run Apache Kafka's own integration tests, or those in TESTS (Linux, iproute2, Java 25, Maven; takes hours)
 	$(GO) run ./$(KAFKA_TESTS) $(TESTS)
 
-kafka-tests-quick: ## run a selection of Apache Kafka's integration tests (Linux, iproute2, Java 17, Maven; 5 minutes)
+kafka-tests-quick: ## run a selection of Apache Kafka's integration tests (Linux, iproute2, Java 25, Maven; 5 minutes)
 	$(MAKE) kafka-tests TESTS='-parallel 1 @$(KAFKA_TESTS)/quick.txt'
 
-kafka-tests-diskless: ## run Apache Kafka's tests of clients and transactions on diskless topics (Linux, iproute2, Java 17, Maven; 30 minutes)
+kafka-tests-diskless: ## run Apache Kafka's tests of clients and transactions on diskless topics (Linux, iproute2, Java 25, Maven; 30 minutes)
 	$(MAKE) kafka-tests TESTS='-diskless @$(KAFKA_TESTS)/diskless.txt'
 
 ci-downloads: $(KAFKA_JARS) $(NEEDJARS) $(DATABASES) $(SQL_CLIENTS) bin/streams/complete bin/docs-venv/complete \
   bin/clients/python/complete
 	cd tools && $(GO) mod download
+	cd tools/lint && $(GO) mod download
 
 sql-conformance: ## run ksqlDB's query validation tests in the directory KSQL_TESTS; writes docs/internals/ksqldb-comparison.md
 	$(GO) test -count 1 ./test/interop/ksql \
@@ -520,7 +524,7 @@ clients: build $(NEEDJARS) ## test real Kafka clients; writes docs/reference/cli
 	$(WITHJARS) test/interop/clients/run >bin/clients/kafka; \
 	test/interop/clients/run report bin/clients/moldau bin/clients/kafka >docs/reference/clients.md; exit $$status
 
-client-examples: build ## run the programs in examples/clients (needs Java 17, Maven, Python 3 and Node)
+client-examples: build ## run the programs in examples/clients (needs Java 25, Maven, Python 3.15 and Node)
 	KAFKA_LIBS= test/interop/clients/run examples
 
 clean: ### remove the build output

@@ -8,7 +8,7 @@ package=$1
 shift
 
 if ! command -v "$GO" >/dev/null; then
-  echo "The command '$GO' was not found. Install Go 1.26 or later, and add it to PATH." >&2
+  echo "The command '$GO' was not found. Install Go 1.27 or later, and add it to PATH." >&2
   exit 1
 fi
 

@@ -21,7 +21,7 @@ jobs:
       matrix:
         shard: [0, 1, 2, 3]
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5
@@ -29,6 +29,12 @@ jobs:
           persist-credentials: false
           fetch-depth: 0 # make upgrade-test builds the last release from the history.
       - run: git config --global --add safe.directory "$PWD"
+      - uses: actions/setup-java@v5
+        with: {distribution: temurin, java-version: "25"}
+      - uses: actions/setup-python@v6
+        with: {python-version-file: .python-version}
+      - uses: actions/setup-node@v6
+        with: {node-version: "26"}
       - uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba

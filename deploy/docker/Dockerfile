@@ -6,7 +6,7 @@
 #
 # 'make dist' builds the same image without a container engine. The files of the image are defined in
 # tools/dist/image.go. Its settings are defined in the last stage below, which 'make dist' reads.
-FROM docker.io/library/golang:1.26-bookworm AS build
+FROM docker.io/library/golang:1.27-bookworm AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

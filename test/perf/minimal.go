@@ -42,7 +42,7 @@ func (i *installation) newMinimal(ctx context.Context) (*broker, error) {
 	if runtime.GOARCH == "arm64" {
 		crcInstructions = "-march=armv8-a+crc"
 	}
-	cc := exec.CommandContext(ctx, "cc", "-O2", crcInstructions, "-o", binary, "-x", "c", "-")
+	cc := exec.CommandContext(ctx, "cc", "-std=gnu23", "-O2", crcInstructions, "-o", binary, "-x", "c", "-")
 	cc.Stdin = bytes.NewReader(minimalSource)
 	if out, err := cc.CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("compile the minimal C program, which requires a C compiler named cc: %w\n%s", err, out)

@@ -90,7 +90,7 @@ func (w *postponedWork) abandon(c diskCall, finished <-chan struct{}) {
 
 // awaitDisk returns the results of call. It returns errDiskHangs instead if the call has to wait for a disk that hangs.
 // The call may then still run later, so it must be safe to repeat. The caller must hold m.applyMu.
-func awaitDisk[T any](m *Manager, c diskCall, call func() (T, error)) (T, error) {
+func (m *Manager) awaitDisk[T any](c diskCall, call func() (T, error)) (T, error) {
 	var none, result T
 	var err error
 	isOwnDiskHung := func() bool { return c.log != nil && c.log.IsHung() }
@@ -169,7 +169,7 @@ func (m *Manager) finishDeletion(tp kafka.TopicPartition) error {
 		return nil
 	}
 	log, _ := logs.Log(tp)
-	_, err := awaitDisk(m, diskCall{partition: tp, log: log, isExclusive: true}, func() (struct{}, error) {
+	_, err := m.awaitDisk(diskCall{partition: tp, log: log, isExclusive: true}, func() (struct{}, error) {
 		if log, ok := logs.Log(tp); ok && !log.MatchesTopicID(topicID) {
 			return struct{}{}, nil
 		}

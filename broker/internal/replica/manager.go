@@ -350,7 +350,7 @@ func (m *Manager) getOrCreateReplica(
 	if err := m.finishDeletion(tp); err != nil {
 		return nil, err
 	}
-	log, err := awaitDisk(m, diskCall{partition: tp, isExclusive: true}, func() (*storage.Log, error) {
+	log, err := m.awaitDisk(diskCall{partition: tp, isExclusive: true}, func() (*storage.Log, error) {
 		return m.openLog(tp, topicID, p, isNew)
 	})
 	if err != nil {

@@ -99,7 +99,8 @@ func (r *Replica) Hold(holder storage.Holder, from kafka.Offset) {
 // changeEpoch returns the results of change, which starts a leader epoch in the log. It returns errDiskHangs if the
 // log's disk does not respond.
 func (r *Replica) changeEpoch(change func(*storage.Log) (kafka.Offset, error)) (kafka.Offset, error) {
-	return awaitDisk(r.manager, diskCall{partition: r.TopicPartition(), log: r.Log()}, func() (kafka.Offset, error) {
+	call := diskCall{partition: r.TopicPartition(), log: r.Log()}
+	return r.manager.awaitDisk(call, func() (kafka.Offset, error) {
 		r.writeMu.RLock()
 		defer r.writeMu.RUnlock()
 		return change(r.Log())

@@ -7,7 +7,7 @@
 // Each test kills the application and the broker. The application must then restore its state from compacted topics.
 // Kafka Streams also runs on a three-node Moldau cluster whose group coordinator is killed.
 //
-// `make ecosystem` runs the tests, which need Java 17 and Maven. The make variable REGISTRY names a program that takes
+// `make ecosystem` runs the tests, which need Java 25 and Maven. The make variable REGISTRY names a program that takes
 // a broker address and an HTTP port and starts a Confluent-compatible registry, such as Karapace. Without it, the
 // test runs `moldau registry`.
 package ecosystem

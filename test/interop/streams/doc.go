@@ -9,5 +9,5 @@
 // application is continued in Go and then in Java again, and its committed output is compared with a model. A word
 // count stays exact through kill -9, SIGSTOP and a change of its topology.
 //
-// `make streams-test` runs the tests, which need Java 17 and Maven.
+// `make streams-test` runs the tests, which need Java 25 and Maven.
 package streams
