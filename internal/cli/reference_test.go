@@ -146,6 +146,7 @@ func (p *referencePage) writeFlagTable(flags []*pflag.Flag) {
 		set := pflag.NewFlagSet("", pflag.ContinueOnError)
 		set.AddFlag(flag)
 		syntax, description, _ := strings.Cut(strings.TrimSpace(set.FlagUsages()), "   ")
+		syntax = strings.TrimSuffix(syntax, "[=true|false]")
 		fmt.Fprintf(p, "| `%s` | %s |\n", syntax, asMarkdown(description))
 	}
 	p.WriteString("\n")

@@ -63,5 +63,17 @@ func listCommands(cmd *cobra.Command, group string) string {
 }
 
 func listFlags(flags *pflag.FlagSet) string {
-	return strings.TrimRightFunc(flags.FlagUsagesWrapped(helpWidth), unicode.IsSpace)
+	shown := pflag.NewFlagSet("", pflag.ContinueOnError)
+	shown.SortFlags = flags.SortFlags
+	flags.VisitAll(func(f *pflag.Flag) {
+		copied := *f
+		if f.Value.Type() == "bool" {
+			copied.Value = plainSwitch{f.Value}
+		}
+		shown.AddFlag(&copied)
+	})
+	return strings.TrimRightFunc(shown.FlagUsagesWrapped(helpWidth), unicode.IsSpace)
 }
+
+// plainSwitch hides the method IsBoolFlag, for which pflag would append "[=true|false]" to the name of every switch.
+type plainSwitch struct{ pflag.Value }

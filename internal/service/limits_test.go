@@ -150,11 +150,12 @@ func TestRequestTimeoutDoesNotApplyToStreamingResponses(t *testing.T) {
 
 func TestTotalMemoryOfIncompleteRequestHeadersIsLimited(t *testing.T) {
 	t.Parallel()
-	s := newServer(t, 100)
+	s := newServer(t, 200)
 	port := conntest.Listen(t, s, http.NotFoundHandler(), "10.0.0.1")
-	closed := make(chan int, 14)
-	for range cap(closed) { // Each of these request headers counts as 5.3 MB against the server's memory limit.
-		conn := conntest.Send(t, port, "GET / HTTP/1.1\r\nHost: x\r\n"+strings.Repeat("a:\n", 50_000))
+	closed := make(chan int, 140)
+	line := "a:" + strings.Repeat("x", 600) + "\n"
+	for range cap(closed) { // Each of these request headers counts as 520 KB against the server's memory limit.
+		conn := conntest.Send(t, port, "GET / HTTP/1.1\r\nHost: x\r\n"+strings.Repeat(line, 400))
 		go func() { closed <- conntest.Status(conn) }()
 	}
 	<-closed

@@ -1,6 +1,7 @@
 package cmdline
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strconv"
@@ -96,13 +97,28 @@ func FlagError(cmd *cobra.Command, err error) error {
 			return WithHint(AsUsage(err), "did you mean --%s?", near)
 		}
 	case errors.As(err, &invalid):
-		cause := errors.Unwrap(invalid)
+		cause := cmp.Or(parseError(invalid.GetFlag().Value.Type(), invalid.GetValue()), errors.Unwrap(invalid))
 		if errors.As(cause, &number) {
 			cause = explainNumberError(number)
 		}
 		err = fmt.Errorf("--%s %s: %w", invalid.GetFlag().Name, invalid.GetValue(), cause)
 	}
 	return WithHint(AsUsage(err), "'%s --help' lists the flags", cmd.CommandPath())
+}
+
+// parseError parses a value again for one of pflag's scalar types, because pflag's own error does not tell a number
+// that is too large from other text. It returns nil for other types.
+func parseError(flagType, value string) (err error) {
+	switch flagType {
+	case "bool":
+		_, err = strconv.ParseBool(value)
+	case "float64":
+		_, err = strconv.ParseFloat(value, 64)
+	case "int", "int8", "int16", "int32", "int64":
+		bits, _ := strconv.Atoi(strings.TrimPrefix(flagType, "int")) // 0 stands for int.
+		_, err = strconv.ParseInt(value, 0, bits)
+	}
+	return err
 }
 
 func explainNumberError(err *strconv.NumError) error {

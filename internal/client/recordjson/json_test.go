@@ -125,6 +125,7 @@ func TestReadJSONRejectsInvalidInput(t *testing.T) {
 		"not JSON":           {`hello`, "not JSON"},
 		"half a document":    {`{"value":"v"`, "not complete"},
 		"half an array":      {`[{"value":"v"}`, "not complete"},
+		"ends after a comma": {`[{"value":"v"},`, "not complete"},
 		"wrong type":         {`{"value":"v","partition":"one"}`, "partition cannot be a JSON string"},
 		"negative partition": {`{"value":"v","partition":-2}`, "partition -2 is negative"},
 		"bad base64":         {`{"valueBase64":"?"}`, `valueBase64: "?" is not valid base64`},

@@ -138,7 +138,8 @@ func jsonError(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.EOF
 	}
-	if errors.Is(err, io.ErrUnexpectedEOF) {
+	// The decoder has no sentinel for input that ends between the elements of an array.
+	if errors.Is(err, io.ErrUnexpectedEOF) || err.Error() == "unexpected end of JSON input" {
 		return errors.New("the JSON document is not complete")
 	}
 	if typeErr := (*json.UnmarshalTypeError)(nil); errors.As(err, &typeErr) {

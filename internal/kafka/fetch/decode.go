@@ -69,9 +69,10 @@ func (d *Decoder) Decode(r Result, end int64) (Chunk, error) {
 	decoded, next := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{
 		Topic: r.Cursor.Topic, Partition: r.Cursor.Partition, Offset: from.Offset,
 		IsolationLevel: kgo.ReadCommitted(), KeepControlRecords: d.KeepMarkers,
-	}, r.Data, d, nil)
+	}, withoutIncompleteBatch(r.Data), d, nil)
 	if decoded.Err != nil && !errors.Is(decoded.Err, errBudgetSpent) {
-		return chunk, decoded.Err
+		// franz-go wraps the cause in advice about its own consumer.
+		return chunk, cmp.Or(errors.Unwrap(decoded.Err), decoded.Err)
 	}
 	chunk.Records = decoded.Records
 	if next > end {
@@ -82,6 +83,24 @@ func (d *Decoder) Decode(r Result, end int64) (Chunk, error) {
 		chunk.Next = NewPosition(next, epochAt(r.Data.RecordBatches, next-1))
 	}
 	return chunk, nil
+}
+
+// withoutIncompleteBatch returns the data without the batch that the size limit of the fetch has cut off, if any.
+func withoutIncompleteBatch(data *kmsg.FetchResponseTopicPartition) *kmsg.FetchResponseTopicPartition {
+	rest := data.RecordBatches
+	for len(rest) >= record.PeekLen {
+		head, err := record.Peek(rest)
+		if err != nil {
+			return data // franz-go reports the damage.
+		}
+		if head.Size > len(rest) {
+			break
+		}
+		rest = rest[head.Size:]
+	}
+	whole := *data
+	whole.RecordBatches = data.RecordBatches[:len(data.RecordBatches)-len(rest)]
+	return &whole
 }
 
 // Decompress implements kgo.Decompressor.

@@ -109,8 +109,9 @@ func (p *documentPreparer) union(t *schema.AvroType, v any) any {
 		return v
 	}
 	if branch, name := namedBranch(t, members); branch != nil {
-		members[name] = p.value(branch, members[name])
-		return v
+		// The library recognizes only the full name, and would take any other for a field of the first record.
+		p.spend(len(branch.FullName()))
+		return map[string]any{branch.String(): p.value(branch, members[name])}
 	}
 	candidates := slices.DeleteFunc(slices.Clone(t.Parts), func(branch *schema.AvroType) bool {
 		return branch.Kind == "null" || isChoice(t) && !couldMatch(branch, v)

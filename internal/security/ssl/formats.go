@@ -2,6 +2,7 @@ package ssl
 
 import (
 	"bytes"
+	"crypto/sha1"
 	"crypto/x509"
 	"encoding/base64"
 	"errors"
@@ -154,12 +155,15 @@ func decodePKCS12(data []byte, p passwords) (store, error) {
 }
 
 func decodeJKS(data []byte, p passwords) (s store, err error) {
+	if p.store == "" {
+		data = withDigestOfEmptyPassword(data) // Like Java, ignore the JKS digest if no password is set.
+	}
 	jks := keystore.New(keystore.WithOrderedAliases(), keystore.WithCaseExactAliases())
 	switch err := jks.Load(bytes.NewReader(data), []byte(p.store)); {
 	case err == nil:
 	case !strings.Contains(err.Error(), "invalid digest"):
 		return s, err
-	case p.store != "": // Like Java, ignore the JKS digest if no password is set.
+	default:
 		return s, errPassword
 	}
 	for _, alias := range jks.Aliases() {
@@ -173,6 +177,14 @@ func decodeJKS(data []byte, p passwords) (s store, err error) {
 		}
 	}
 	return s, nil
+}
+
+// withDigestOfEmptyPassword returns a copy of a JKS file whose final digest is valid without a password.
+func withDigestOfEmptyPassword(data []byte) []byte {
+	const salt = "Mighty Aphrodite" // The format prescribes this text.
+	body := data[:max(len(data)-sha1.Size, 0)]
+	digest := sha1.Sum(slices.Concat([]byte(salt), body))
+	return slices.Concat(body, digest[:])
 }
 
 func (s *store) addKeyEntry(jks keystore.KeyStore, alias string, p passwords) error {

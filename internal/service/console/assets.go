@@ -50,7 +50,7 @@ func readAssets() (map[string]asset, error) {
 		}
 		assets[file.Name()] = asset{
 			mediaType: media[path.Ext(file.Name())], etag: fmt.Sprintf(`W/"%.8x"`, sha256.Sum256(plain)), plain: plain,
-			gzipped: sync.OnceValue(func() []byte { return compress(plain, gzip.DefaultCompression) }),
+			gzipped: sync.OnceValue(func() []byte { return compress(plain, gzip.BestCompression) }),
 		}
 	}
 	return assets, err
