@@ -232,8 +232,8 @@ bin/govulncheck: tools/go.mod
 vulncheck: bin/govulncheck ## report known vulnerabilities in the code that Moldau calls (needs the internet)
 	bin/govulncheck ./...
 
-bin/actionlint: tools/go.mod
-	cd tools && $(GO) build -o ../$@ github.com/rhysd/actionlint/cmd/actionlint
+bin/actionlint: tools/lint/go.mod
+	cd tools/lint && $(GO) build -o ../../$@ github.com/rhysd/actionlint/cmd/actionlint
 
 lint-workflows: bin/actionlint ## check the GitHub workflows
 	bin/actionlint .github/workflows/*.yml

@@ -135,7 +135,7 @@ func terminalOf(t Token, previous string) terminal {
 		result.Type = paramTerminal
 	case SymbolToken:
 		switch t.Text {
-		case "=", "<>", "!=", "<", "<=", ">", ">=", "~", "!~", "~*", "!~*":
+		case "=", "<>", "!=", "<", "<=", ">", ">=", "~", "!~", "~*", "!~*", "~~":
 			result.Type = comparisonTerminal
 		case "+", "-", "*", "/", "%", "||", "&":
 			result.Type = arithmeticTerminal

@@ -93,6 +93,12 @@ func (r *comparisonRule) apply(b *builder, left Expr) Expr {
 	if op == "!=" {
 		op = OpNe
 	}
+	if op == "~~" { // PostgreSQL's JDBC driver uses this name of LIKE.
+		if r.Right != nil {
+			return &Like{Pos: pos, X: left, Pattern: r.Right.build(b)}
+		}
+		b.fail(errorf(pos, "~~ cannot be combined with %s", r.Quantifier).WithHint("use LIKE with OR or AND"))
+	}
 	if r.Right != nil {
 		return &Binary{Pos: pos, Op: op, Left: left, Right: r.Right.build(b)}
 	}
@@ -164,7 +170,7 @@ func (r *valueRule) build(b *builder) Expr {
 }
 
 type arithmeticRule struct {
-	Operator terminal    `parser:"@Arithmetic"`
+	Operator terminal    `parser:"(@Arithmetic | (?= 'OPERATOR' '(' Name '.' Arithmetic) Name '(' Name '.' @Arithmetic ')')"`
 	Right    *factorRule `parser:"@@"`
 }
 

@@ -112,7 +112,7 @@ func scan(s string) (TokenKind, int) {
 		}
 		return UnterminatedToken, len(s)
 	}
-	for _, symbol := range []string{"!~*", "!~", "~*", "<>", "!=", "<=", ">=", "||", ":=", "::", "->", "=>"} {
+	for _, symbol := range []string{"!~*", "!~", "~*", "~~", "<>", "!=", "<=", ">=", "||", ":=", "::", "->", "=>"} {
 		if strings.HasPrefix(s, symbol) {
 			return SymbolToken, len(symbol)
 		}
