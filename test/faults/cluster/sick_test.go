@@ -78,6 +78,7 @@ func injectSicknesses(t *testing.T, network int, kafka *apachekafka.Install, rou
 			}
 			c.load.resume()
 			c.load.awaitProgress()
+			c.awaitLastingHealth()
 			o := c.measureOutage(s)
 			c.logf("== %s: %+v", s.name, o)
 			if kafka == nil && !s.isSlowdown && o.blocked[0] > sickNodeBound {
@@ -90,6 +91,16 @@ func injectSicknesses(t *testing.T, network int, kafka *apachekafka.Install, rou
 	}
 	c.load.readAgain()
 	return outages
+}
+
+// awaitLastingHealth waits until all replicas have been in sync for longer than a symptom takes to appear. The last
+// fault can cause another demotion after it has ended, because TCP waits before it retransmits.
+func (c *cluster) awaitLastingHealth() {
+	c.eventually("lasting health", func(context.Context) error {
+		c.awaitInSync()
+		time.Sleep(4 * time.Second)
+		return c.checkInSync(c.t.Context(), c.nodes[0], assignment{})
+	})
 }
 
 func (c *cluster) measureOutage(s sickness) (o outage) {

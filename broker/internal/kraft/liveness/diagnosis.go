@@ -196,10 +196,14 @@ func (d *diagnoser) addBrokenLinks(links []observation) {
 	}
 }
 
+// findSlowFollowers blames the brokers that leaders find slow. A single leader is not at fault itself, because its
+// other followers are fast. Its report suffices after longStallTime, and to keep a broker demoted.
 func (d *diagnoser) findSlowFollowers() {
 	for _, id := range d.suspects() {
 		evidence := d.matching(operations.CauseSlow, func(o observation) bool { return o.Node == id })
-		if len(peersOf(id, evidence)) >= minWitnesses && !d.excuseAsBusy(id, evidence) {
+		isConclusive := func(o observation) bool { return o.Age >= longStallTime || d.nodes.isDemoted(id) }
+		isSlow := len(peersOf(id, evidence)) >= minWitnesses || slices.ContainsFunc(evidence, isConclusive)
+		if isSlow && !d.excuseAsBusy(id, evidence) {
 			d.blame(id, evidence)
 		}
 	}

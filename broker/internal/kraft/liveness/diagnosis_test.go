@@ -137,7 +137,8 @@ func TestDiagnosis(t *testing.T) {
 		}},
 		{"a slow follower", "3 slow", func(e *evidence) { e.seenByTwo(slow) }},
 		{"one witness of a slow follower", "1 unexplained", func(e *evidence) { e.see(1, slow, slowTime, 3) }},
-		{"a demotion explains one witness", "", func(e *evidence) {
+		{"one witness for a long time", "3 slow", func(e *evidence) { e.see(1, slow, longStallTime, 3) }},
+		{"one witness prolongs a demotion", "3 slow", func(e *evidence) {
 			e.demoted = 3
 			e.see(1, slow, slowTime, 3)
 		}},
