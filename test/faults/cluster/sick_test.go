@@ -212,7 +212,8 @@ Partitions have three replicas, of which two must be in sync. The timeouts of th
 defaults. One node gets a fault that leaves its process running. The load and the checks after each fault are those of
 the [cluster faults](cluster.md): no acknowledged record was lost, duplicated or reordered.
 
-Moldau's values are the worst of %d injections, and Apache Kafka's are from one.
+Moldau's values are the worst of %d injections, and Apache Kafka's are from one. Three JVMs and the clients saturate a
+small machine, so compare each broker's latency only with its own.
 
 `
 
