@@ -230,6 +230,7 @@ nav:
           - internals/adr/0028-verdicts.md
           - internals/adr/0029-one-path.md
           - internals/adr/0030-sick-brokers.md
+          - internals/adr/0031-go-version.md
       - File formats:
           - internals/formats/README.md
           - internals/formats/log.md

@@ -74,7 +74,7 @@ need_connect_servers() {
   need_java && need_store_servers && need_database_servers
 }
 
-# need_python installs Python 3.15 with its module for virtual environments.
+# need_python installs Python 3 with its module for virtual environments.
 need_python() {
   python3 -c 'import ensurepip' 2>/dev/null || provide "Python's venv module" python3-venv
 }
