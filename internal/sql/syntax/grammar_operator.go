@@ -1,6 +1,7 @@
 package syntax
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -170,11 +171,14 @@ func (r *valueRule) build(b *builder) Expr {
 }
 
 type arithmeticRule struct {
-	Operator terminal    `parser:"(@Arithmetic | (?= 'OPERATOR' '(' Name '.' Arithmetic) Name '(' Name '.' @Arithmetic ')')"`
-	Right    *factorRule `parser:"@@"`
+	Operator  terminal    `parser:"( @Arithmetic"`
+	Qualified terminal    `parser:"| (?= 'OPERATOR' '(' Name '.' Arithmetic) Name '(' Name '.' @Arithmetic ')' )"`
+	Right     *factorRule `parser:"@@"`
 }
 
-func (r *arithmeticRule) build(b *builder) link { return link{r.Operator, r.Right.build(b)} }
+func (r *arithmeticRule) build(b *builder) link {
+	return link{cmp.Or(r.Operator, r.Qualified), r.Right.build(b)}
+}
 
 type factorRule struct {
 	Signs    []terminal    `parser:"@(('-' | '+')+)?"`

@@ -85,12 +85,16 @@ func (p *testPipeline) sendTo(partition int32, isUploaded bool) *Write {
 }
 
 func (p *testPipeline) endUpload(n int) {
+	p.eventsMu.Lock()
 	close(p.uploads[n])
+	p.eventsMu.Unlock()
 	synctest.Wait()
 }
 
 func (p *testPipeline) wantDelivered(want ...*Write) {
 	p.t.Helper()
+	p.eventsMu.Lock()
+	defer p.eventsMu.Unlock()
 	if !slices.Equal(p.delivered, want) {
 		p.t.Fatalf("delivered %v, want %v", p.delivered, want)
 	}
@@ -99,6 +103,8 @@ func (p *testPipeline) wantDelivered(want ...*Write) {
 func (p *testPipeline) wantUploads(want int) {
 	p.t.Helper()
 	synctest.Wait()
+	p.eventsMu.Lock()
+	defer p.eventsMu.Unlock()
 	if len(p.uploads) != want {
 		p.t.Fatalf("%d uploads have begun, want %d", len(p.uploads), want)
 	}
