@@ -43,6 +43,7 @@ This page lists the operators and the functions of ´moldau sql´. In the shell,
 | ´LIKE´, ´ILIKE´ | ´%´ matches any text, and ´_´ one character. ´ILIKE´ ignores case. |
 | ´LIKE p ESCAPE 'c'´ | Sets the escape character. Only queries that end have a default, which is a backslash. |
 | ´~´ ´!~´ ´~*´ ´!~*´ | A regular expression matches a part of the string. ´!´ negates, and ´*´ ignores case. |
+| ´~~´ | The same as ´LIKE´. |
 | ´CASE´ | The result of the first matching ´WHEN´, or of ´ELSE´. |
 | ´CAST(x AS type)´, ´x::type´ | Conversion. |
 | ´ARRAY[1, 2]´, ´MAP('a' := 1)´, ´STRUCT(a := 1)´ | Construction of compound values. |
