@@ -16,6 +16,9 @@ const (
 	// minWitnesses is the number of other brokers that must be involved before a broker is at fault. With one, the
 	// fault could be the witness's own, or that of the link between them.
 	minWitnesses = 2
+	// soleObserverTime is how long replication must have stopped if only the suspect itself reports that. The nodes
+	// take their samples at different times, so the first report of a fault that affects all of them arrives alone.
+	soleObserverTime = stallTime + 2*sampleInterval
 	// brokenLinkTime is how long replication must have stopped before a single link is bypassed. It is longer than
 	// stallTime, so that a sick broker's other symptoms arrive first.
 	brokenLinkTime = 5 * time.Second
@@ -176,6 +179,10 @@ func (d *diagnoser) findStoppedReplication() {
 			return // The evidence fits another broker just as well.
 		}
 		evidence := slices.DeleteFunc(links, func(o observation) bool { return !o.involves(worst) })
+		isConfirmed := func(o observation) bool { return o.observer != worst || o.Age >= soleObserverTime }
+		if !slices.ContainsFunc(evidence, isConfirmed) {
+			return
+		}
 		isShort := func(o observation) bool { return o.Age < longStallTime }
 		if slices.ContainsFunc(evidence, isShort) && d.excuseAsBusy(worst, evidence) {
 			return

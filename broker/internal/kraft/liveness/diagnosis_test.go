@@ -74,6 +74,9 @@ func TestDiagnosis(t *testing.T) {
 		{"a node cannot speak for another one's disk", "", func(e *evidence) { e.see(1, disk, stallTime, 3) }},
 		{"two leaders lose one follower", "3 replication", func(e *evidence) { e.seenByTwo(stalled) }},
 		{"one leader loses two followers", "3 replication", func(e *evidence) { e.stall(3, 1, 2) }},
+		{"the first report of a broken network", "2 unexplained", func(e *evidence) {
+			e.see(3, stalled, soleObserverTime-sampleInterval, 1, 2)
+		}},
 		{"both directions", "3 replication", func(e *evidence) {
 			e.seenByTwo(stalled)
 			e.stall(3, 1, 2)
