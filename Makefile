@@ -133,12 +133,13 @@ nightly: ## run the checks that are too slow for .ci/run, or the targets in TARG
 	.ci/nightly $$TARGETS
 
 # The duration of a chosen range of seeds is unknown, so it has no time limit.
-SIM_TIMEOUT ?= $(if $(NODES)$(MIRRORS)$(DISKLESS)$(DELAYS),0,10m)
+SIM_TIMEOUT ?= $(if $(NODES)$(MIRRORS)$(DISKLESS)$(DELAYS)$(SICK),0,10m)
 
-sim: ## simulate clusters under faults; CORES, NODES, MIRRORS, DISKLESS and DELAYS are ranges of seeds, as first:end, and STREAMS_SEEDS is a count
+sim: ## simulate clusters under faults; CORES, NODES, MIRRORS, DISKLESS, DELAYS and SICK are ranges of seeds, as first:end, and STREAMS_SEEDS is a count
 	cd broker/internal/sim/cores && $(GO) test -timeout 0 -run TestSeeds -seeds $(or $(CORES),0:3000)
 	cd broker/internal/sim/nodes && $(SYNCTEST) -timeout $(SIM_TIMEOUT) -seeds $(or $(NODES),0:6) \
-		-mirror-seeds $(or $(MIRRORS),0:3) -diskless-seeds $(or $(DISKLESS),0:3) -delay-seeds $(or $(DELAYS),0:6)
+		-mirror-seeds $(or $(MIRRORS),0:3) -diskless-seeds $(or $(DISKLESS),0:3) -delay-seeds $(or $(DELAYS),0:6) \
+		-sick-seeds $(or $(SICK),0:6)
 	$(SYNCTEST) -timeout $(SIM_TIMEOUT) $(call tagged,synctests,./internal/integration ./internal/connect/worker)
 	$(SYNCTEST) -timeout 0 $(call tagged,synctests,./internal/streams/instance) -seeds $(or $(STREAMS_SEEDS),6)
 

@@ -52,6 +52,12 @@ type partition[S Shard[R], R any] struct {
 	closed bool
 	// loadsQueued is the number of queued events that will load this partition. It is guarded by runtime.mu.
 	loadsQueued int
+	// queuedEpoch is the leader epoch in which the partition is loaded once these events have run. It is guarded by
+	// runtime.mu.
+	queuedEpoch kafka.LeaderEpoch
+	// isResigned is true if another broker leads the partition now. It is guarded by runtime.mu. New operations then
+	// fail without waiting for the loop, which may be blocked by a disk that hangs.
+	isResigned bool
 
 	// shard and env are valid only in the active state, that is, after the partition has been loaded.
 	shard S

@@ -215,6 +215,10 @@ func (rt *runtime[S, R]) load(tp kafka.TopicPartition, epoch kafka.LeaderEpoch) 
 		rt.mu.partitions[tp] = p
 	}
 	p.loadsQueued++
+	if p.isResigned || epoch > p.queuedEpoch {
+		p.queuedEpoch = epoch
+	}
+	p.isResigned = false
 	p.loop.post(func(now time.Time) {
 		p.load(now, epoch)
 		rt.mu.Lock()
@@ -226,14 +230,20 @@ func (rt *runtime[S, R]) load(tp kafka.TopicPartition, epoch kafka.LeaderEpoch) 
 // unload stops coordinating a partition because another broker leads it in the given epoch. It has no effect if the
 // partition was loaded in a later epoch. With NoLeaderEpoch, which is used for a deleted partition, it always unloads.
 func (rt *runtime[S, R]) unload(tp kafka.TopicPartition, epoch kafka.LeaderEpoch) {
-	if p := rt.partition(tp); p != nil {
-		p.loop.post(func(now time.Time) {
-			if epoch == kafka.NoLeaderEpoch || epoch >= p.epoch {
-				p.unload(now, kerr.NotCoordinator)
-				rt.drop(p)
-			}
-		})
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	p := rt.mu.partitions[tp]
+	if p == nil {
+		return
 	}
+	if epoch != kafka.NoLeaderEpoch && epoch < p.queuedEpoch {
+		return
+	}
+	p.isResigned = true
+	p.loop.post(func(now time.Time) {
+		p.unload(now, kerr.NotCoordinator)
+		rt.drop(p)
+	})
 }
 
 func (rt *runtime[S, R]) PartitionOf(id string) kafka.TopicPartition {
@@ -251,8 +261,10 @@ func (rt *runtime[S, R]) topicPartition(id int32) kafka.TopicPartition {
 func (rt *runtime[S, R]) Partitions() []kafka.TopicPartition {
 	defer rt.mu.RLock().RUnlock()
 	tps := make([]kafka.TopicPartition, 0, len(rt.mu.partitions))
-	for tp := range rt.mu.partitions {
-		tps = append(tps, tp)
+	for tp, p := range rt.mu.partitions {
+		if !p.isResigned {
+			tps = append(tps, tp)
+		}
 	}
 	return tps
 }
@@ -324,9 +336,13 @@ func Wait(ctx context.Context, submit func(done func(error))) error {
 	}
 }
 
+// partition returns nil unless this broker coordinates the partition or is loading it.
 func (rt *runtime[S, R]) partition(tp kafka.TopicPartition) *partition[S, R] {
 	defer rt.mu.RLock().RUnlock()
-	return rt.mu.partitions[tp]
+	if p := rt.mu.partitions[tp]; p != nil && !p.isResigned {
+		return p
+	}
+	return nil
 }
 
 // drop removes an unloaded partition from the runtime, unless a new load is already queued.

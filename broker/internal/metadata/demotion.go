@@ -1,6 +1,8 @@
 package metadata
 
 import (
+	"cmp"
+	"slices"
 	"time"
 
 	"moldau.dev/moldau/internal/kafka"
@@ -29,6 +31,44 @@ func (im *Image) Demotion(id kafka.NodeID) (d operations.Demotion, ok bool) {
 	ok = im.readMark(demotionMarks.name(id), &d)
 	return d, ok
 }
+
+// Prefers reports whether the cluster should rather depend on the node a than on the node b, which then is demoted. A
+// node that is not demoted comes first. A manual demotion comes before an automatic one, and an older demotion before a
+// newer one, because the node with the most recent fault is the most likely to be sick.
+func (im *Image) Prefers(a, b kafka.NodeID) bool {
+	if a == b || !im.IsDemoted(b) {
+		return false
+	}
+	first, isDemoted := im.Demotion(a)
+	if !isDemoted {
+		return true
+	}
+	second, _ := im.Demotion(b)
+	if isManual := first.Cause == operations.CauseManual; isManual != (second.Cause == operations.CauseManual) {
+		return isManual
+	}
+	return cmp.Or(first.Started.Compare(second.Started), cmp.Compare(a, b)) < 0
+}
+
+// Replaces reports whether the broker member, which is in the ISR of a partition, can take the place of the demoted
+// broker id there. That requires that it is preferred, and is not about to stop. A broker that an operator has demoted
+// is not replaced during a reassignment, which may need it in the ISR to complete.
+func (im *Image) Replaces(tp kafka.TopicPartition, member, id kafka.NodeID) bool {
+	if !im.Prefers(member, id) {
+		return false
+	}
+	if a := im.StopAdmission(); a != nil && a.NodeID == member {
+		return false
+	}
+	if p := im.Partition(tp); p != nil && p.IsReassigning() {
+		d, _ := im.Demotion(id)
+		return d.Cause != operations.CauseManual
+	}
+	return true
+}
+
+// MarksChanged reports whether the change stores or deletes a mark, such as a demotion.
+func (d *Delta) MarksChanged() bool { return slices.Contains(d.Configs(), markResource) }
 
 // Probation records that the automatic demotion of a node has ended recently. Another demotion counts as a relapse.
 type Probation struct {

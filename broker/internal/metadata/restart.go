@@ -15,6 +15,9 @@ type StopAdmission struct {
 	Incarnation kafka.UUID `json:"incarnation"`
 	// Terminating is set if the node itself has asked, so that it is certain to stop.
 	Terminating bool `json:"terminating,omitempty"`
+	// IsPending is set if the node is not admitted yet, because demoted brokers must first join its ISRs. See
+	// Image.Replaces. Such an entry keeps no other node from being admitted.
+	IsPending bool `json:"pending,omitempty"`
 }
 
 // StopAdmissionRecord returns the metadata record that stores the admission, or deletes it if a is nil.

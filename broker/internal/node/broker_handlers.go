@@ -80,8 +80,7 @@ func (b *brokerServer) serve(ctx context.Context) error {
 	b.enableRouting(&handlers)
 
 	server := s.startServer(api.Broker, handlers, b.meta.quotas, func(next network.Handler) network.Handler {
-		isStale := func() bool { return b.lifecycle.HasStaleMetadata() || b.lifecycle.MissesDemotion() }
-		next = staleMetadataGate{isStale: isStale, next: next}
+		next = staleMetadataGate{isStale: b.lifecycle.RefusesClients, next: next}
 		if b.restoring.Load() {
 			next = b.newRestoreGate(next)
 		}

@@ -108,6 +108,69 @@ func TestHungDiskDoesNotBlockTheOtherDisk(t *testing.T) {
 	})
 }
 
+// The event loop of the group coordinator waits for the disk.
+func TestHungDiskDoesNotBlockTheClientsOfACoordinator(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 3, staticVoters, "log.dirs=/b", "metadata.log.dir=/a", "offsets.topic.num.partitions=1")
+	files := make([]*faultfs.FS, 3)
+	for i := range files {
+		files[i] = faultfs.New(memfs.New())
+		c.configs[i] = nodehooks.With(c.configs[i], nodehooks.Hooks{FS: files[i]})
+	}
+	c.start(0, 1, 2)
+	// No timeout of the client can end a stall.
+	client := c.client(kgo.RequestTimeoutOverhead(must.Timeout), kgo.RetryTimeout(must.Timeout))
+	ctx, cancel := context.WithTimeout(t.Context(), must.Timeout)
+	defer cancel()
+	c.createTopic(client, "t", 1, nil)
+	var offsets kadm.Offsets
+	offsets.AddOffset("t", 0, 0, -1)
+	commit := func() error { return kadm.NewClient(client).CommitAllOffsets(ctx, "g", offsets) }
+	must.OK(t, commit())
+	coordinator := c.nodes[0].meta.metadata.Image().Partition(kafka.TopicPartition{Topic: kafka.ConsumerOffsetsTopic})
+
+	defer hangDirB(t, files[coordinator.Leader-1])()
+	must.OK(t, commit())
+	if groups := must.Get(kadm.NewClient(client).ListGroups(ctx))(t); len(groups) != 1 {
+		t.Errorf("got the groups %v", groups)
+	}
+}
+
+// The broker follows no partition, so no leader can find it slow.
+func TestLeaderIsDemotedForOneSlowDisk(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 3, staticVoters, "log.dirs=/a,/b")
+	files := make([]*faultfs.FS, 3)
+	for i := range files {
+		files[i] = faultfs.New(memfs.New())
+		c.configs[i] = nodehooks.With(c.configs[i], nodehooks.Hooks{FS: files[i]})
+	}
+	c.start(0, 1, 2)
+	client, image := c.client(), c.nodes[0].meta.metadata.Image
+	c.createTopic(client, "t", 1, nil)
+	tp := kafka.TopicPartition{Topic: "t"}
+	must.OK(t, writeToEach(t.Context(), client, "t", 0))
+	leader := image().Partition(tp).Leader
+	sick := c.nodes[leader-1]
+	if log, _ := sick.broker.logs.Log(tp); log.LogDir() != "/a" {
+		t.Fatalf("the log is in %s", log.LogDir())
+	}
+	must.Eventually(t, "the leader knows the usual time of a write", func() bool {
+		must.OK(t, writeToEach(t.Context(), client, "t", 0))
+		return sick.sampler.Report().WriteTime > 0
+	})
+	files[leader-1].SetHook(func(op faultfs.Op) {
+		if op.Kind == faultfs.Write && strings.HasPrefix(op.Path, "/a/") {
+			time.Sleep(200 * time.Millisecond)
+		}
+	})
+	must.Eventually(t, "the leader is demoted for its disk", func() bool {
+		must.OK(t, writeToEach(t.Context(), client, "t", 0))
+		d, _ := image().Demotion(leader)
+		return d.Cause == operations.CauseSlowDisk && strings.Contains(d.Detail, "/a")
+	})
+}
+
 func TestHungDiskDoesNotBlockTheShutdown(t *testing.T) {
 	t.Parallel()
 	files := faultfs.New(memfs.New())

@@ -16,8 +16,8 @@ const (
 	// blockedClientTime is how long a client waits for a sick broker before its connection is closed. The client would
 	// otherwise retry only after its request timeout, which is 30 s in Java.
 	blockedClientTime = time.Second
-	// dismissalTime is how long a broker closes the connections of silent listeners after it was demoted for one. Its
-	// last responses delay that silence.
+	// dismissalTime is how long a broker closes the connections of waiting clients after its demotion. New requests no
+	// longer wait, because other brokers lead its partitions and coordinators.
 	dismissalTime = 5 * time.Second
 	// hungStopGrace is how long the shutdown of a node may take if one of its disks already hangs.
 	hungStopGrace = 5 * time.Second
@@ -30,25 +30,27 @@ const (
 type isolation struct {
 	broker *brokerServer
 	server *network.Server
-	// unreachableSince is the time at which the broker has learned that it is demoted for a listener, or zero.
-	unreachableSince time.Time
+	// unreachable begins when the broker is demoted for a listener, and hung when it is demoted and a disk hangs.
+	unreachable, hung dismissal
+}
+
+// dismissal is the first dismissalTime of a condition. The zero value is ready to use.
+type dismissal struct{ began time.Time }
+
+// update records whether the condition holds, and reports whether the dismissal is in progress.
+func (d *dismissal) update(holds bool) bool {
+	if !holds {
+		d.began = time.Time{}
+	} else if d.began.IsZero() {
+		d.began = time.Now()
+	}
+	return holds && time.Since(d.began) < dismissalTime
 }
 
 // update must be called with the symptoms of each sample. It does not block.
+//
+// It closes connections only if a retry can succeed, because a producer without idempotence may create a duplicate.
 func (i *isolation) update(symptoms []liveness.Symptom) {
-	demotion, isDemoted := i.broker.meta.metadata.Image().Demotion(i.broker.shared.nodeID())
-	i.isolateHungDisks(symptoms, isDemoted)
-	switch {
-	case demotion.Cause != operations.CauseListener:
-		i.unreachableSince = time.Time{}
-	case i.unreachableSince.IsZero():
-		i.unreachableSince = time.Now()
-	case time.Since(i.unreachableSince) < dismissalTime:
-		i.server.AbortSilent(blockedClientTime) // Packets may still pass in that direction.
-	}
-}
-
-func (i *isolation) isolateHungDisks(symptoms []liveness.Symptom, isDemoted bool) {
 	b, server := i.broker, i.server
 	var paths []string
 	for _, s := range symptoms {
@@ -57,13 +59,17 @@ func (i *isolation) isolateHungDisks(symptoms []liveness.Symptom, isDemoted bool
 		}
 	}
 	b.replicas.SetHungDirs(paths)
-	// Close connections only if a retry can succeed, because a producer without idempotence may create a duplicate.
 	hung, working := b.logs.CountHungDirs()
-	hasAlternative := working > 0 || isDemoted
-	if b.lifecycle.MissesDemotion() {
+	demotion, isDemoted := b.meta.metadata.Image().Demotion(b.shared.nodeID())
+	switch {
+	case i.hung.update(hung > 0 && isDemoted), b.lifecycle.MissesDemotion():
+		// This includes the requests for a coordinator whose event loop waits for the disk.
 		server.AbortWaiting(blockedClientTime)
-	} else if hung > 0 && hasAlternative {
+	case hung > 0 && (working > 0 || isDemoted):
 		server.AbortBlocked(blockedClientTime)
+	}
+	if i.unreachable.update(demotion.Cause == operations.CauseListener) {
+		server.AbortSilent(blockedClientTime) // Packets may still pass in that direction.
 	}
 }
 

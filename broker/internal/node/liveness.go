@@ -54,6 +54,7 @@ func (n *Node) startLiveness() {
 			return traffic.BytesIn + traffic.BytesOut
 		}
 		sampling.Followers = b.replicas.SampleFollowers
+		sampling.AppendTime = b.replicas.SampleAppendTime
 		polling.OnDemoted = b.lifecycle.ExpectDemotion
 		if s.failureDetectionTimeout() > 0 {
 			polling.Self = func() peer.Process {

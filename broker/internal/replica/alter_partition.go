@@ -76,7 +76,17 @@ func (r *Replica) checkISR() (again bool) {
 	r.manager.isr.add(r, r.core.Pending())
 	r.manager.isr.add(r, r.core.ProposeShrink(end, r.limits(), now))
 	r.manager.isr.add(r, r.core.ProposeRecovered())
-	return !r.core.IsSettled(end)
+	return !r.core.IsSettled(end, r.limits())
+}
+
+// removeDemoted proposes at once to remove the demoted followers that the ISR does not need.
+func (r *Replica) removeDemoted() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if slices.ContainsFunc(r.core.Registration().ISR, r.manager.Image().IsDemoted) {
+		r.manager.isr.add(r, r.core.ProposeShrink(r.Log().LogEndOffset(), r.limits(), r.manager.now()))
+		r.schedule(isrCheck)
+	}
 }
 
 // sendAlterPartition sends all changes in one request and applies the response. If the whole request fails, it queues

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"strconv"
 	"sync"
 	"time"
 
@@ -66,9 +67,9 @@ func newFetchers(m *Manager) *fetchers {
 // fetcherFor returns the fetcher for a replica and creates it if necessary. It returns nil if fetching is disabled or
 // has stopped.
 //
-// A fetcher that appends to a hung disk makes no progress with its other partitions. While n disks hang, the replicas
-// of the other disks therefore use the nth spare fetcher. Those of a hung disk keep their usual one, so that its
-// unfinished append or truncation is not overtaken.
+// A fetcher that appends to a hung disk makes no progress with its other partitions. While disks hang, the replicas of
+// the other disks therefore use a spare fetcher. Each set of hung disks has its own, so none of these disks has blocked
+// it. The replicas of a hung disk use their usual fetcher, so that an unfinished append or truncation is not overtaken.
 func (f *fetchers) fetcherFor(leader kafka.NodeID, r *Replica) *replicaFetcher {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -81,15 +82,18 @@ func (f *fetchers) fetcherFor(leader kafka.NodeID, r *Replica) *replicaFetcher {
 	if r.ownCatchUp() != nil {
 		id.number = moveFetcher
 	}
-	if hung, _ := f.manager.options.Logs.CountHungDirs(); hung > 0 && !r.Log().IsHung() {
+	if hung := f.manager.options.Logs.HungDirSet(); hung > 0 && !r.Log().IsHung() {
 		id.number = moveFetcher - hung
 	}
 	if f.clients[id.number] == nil {
-		options.ClientID = fmt.Sprintf("broker-%d-fetcher-%d", f.manager.options.NodeID, id.number)
+		name := strconv.Itoa(id.number)
 		if id.number == moveFetcher {
-			options.ClientID = fmt.Sprintf("broker-%d-fetcher-moves", f.manager.options.NodeID)
+			name = "moves"
 			options.IsBackground = true
+		} else if id.number < moveFetcher {
+			name = "spare-" + strconv.Itoa(moveFetcher-id.number)
 		}
+		options.ClientID = fmt.Sprintf("broker-%d-fetcher-%s", f.manager.options.NodeID, name)
 		// Do not limit the response size, because the leader always sends the first batch whole, regardless of its
 		// size.
 		options.MaxResponseBytes = math.MaxInt32

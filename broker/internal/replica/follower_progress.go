@@ -15,9 +15,13 @@ type followerProgress struct {
 	// waitsUntil is the end of the long poll that the follower has asked for, or zero once it has a response.
 	waitsUntil time.Time
 	// sentAt is the time of the oldest response with records after which no request has arrived, or zero.
-	sentAt     time.Time
+	// sentSize is the size of its records.
+	sentAt   time.Time
+	sentSize int64
+	// total and totalSize are the sums over the round trips since the last sample.
 	total      time.Duration
-	roundTrips int
+	totalSize  int64
+	roundTrips int64
 }
 
 // progressOf returns the entry of the follower that has sent the fetch. It returns nil for a consumer, and for a client
@@ -49,6 +53,7 @@ func (f *Fetch) recordRequest(now time.Time) {
 	p.waitsUntil = now.Add(f.MaxWait)
 	if !p.sentAt.IsZero() {
 		p.total += now.Sub(p.sentAt)
+		p.totalSize += p.sentSize
 		p.roundTrips++
 		p.sentAt = time.Time{}
 	}
@@ -62,10 +67,10 @@ func (f *Fetch) recordResponse() {
 	if p == nil {
 		return
 	}
-	var hasRecords, isCatchingUp bool
+	size, isCatchingUp := int64(0), false
 	for i := range f.Results {
 		if got := &f.Results[i]; got.Records.Size > 0 {
-			hasRecords = true
+			size += int64(got.Records.Size)
 			isCatchingUp = isCatchingUp || got.catchingUp
 		}
 	}
@@ -73,8 +78,9 @@ func (f *Fetch) recordResponse() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.waitsUntil = time.Time{}
-	if hasRecords && isMeasured && p.sentAt.IsZero() {
+	if size > 0 && isMeasured && p.sentAt.IsZero() {
 		p.sentAt = f.manager.now()
+		p.sentSize = size
 	}
 }
 
@@ -90,10 +96,13 @@ func (m *Manager) SampleFollowers() (samples []loadreport.Follower) {
 			delete(blocking, id)
 		}
 		if p.roundTrips > 0 {
-			samples = append(samples, loadreport.Follower{ID: id, RoundTrip: p.total / time.Duration(p.roundTrips)})
+			samples = append(samples, loadreport.Follower{
+				ID: id, RoundTrip: p.total / time.Duration(p.roundTrips), Size: p.totalSize / p.roundTrips,
+			})
 		}
 		p.hasFetched = false
 		p.total = 0
+		p.totalSize = 0
 		p.roundTrips = 0
 		return true
 	})
@@ -117,4 +126,43 @@ func (m *Manager) blockingFollowers() map[kafka.NodeID]bool {
 		return len(ids) > 0
 	})
 	return blocking
+}
+
+// appendProgress measures the time that a fetcher needs for its responses, which is the follower's own part of the
+// round trip. The lock of the fetcher guards it.
+type appendProgress struct {
+	// receivedAt is the time of the response after which the fetcher has not sent a request yet, or zero.
+	receivedAt time.Time
+	total      time.Duration
+	responses  int
+}
+
+// recordRequest must be called when the fetcher sends a request.
+func (p *appendProgress) recordRequest(now time.Time) {
+	if !p.receivedAt.IsZero() {
+		p.total += now.Sub(p.receivedAt)
+		p.responses++
+		p.receivedAt = time.Time{}
+	}
+}
+
+// SampleAppendTime returns the time that this node's slowest fetcher needs from a response to its next request. That is
+// the mean since the previous call, or the age of the current response if that is longer. It does not wait for a disk.
+func (m *Manager) SampleAppendTime() (slowest time.Duration) {
+	m.fetchers.mu.Lock()
+	defer m.fetchers.mu.Unlock()
+	for _, f := range m.fetchers.all {
+		f.mu.Lock()
+		p := &f.progress
+		if len(f.replicas) == 0 || f.copiesMoves {
+			*p = appendProgress{}
+		}
+		if !p.receivedAt.IsZero() {
+			slowest = max(slowest, m.now().Sub(p.receivedAt))
+		}
+		slowest = max(slowest, p.total/time.Duration(max(p.responses, 1)))
+		*p = appendProgress{receivedAt: p.receivedAt}
+		f.mu.Unlock()
+	}
+	return slowest
 }

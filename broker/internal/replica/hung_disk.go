@@ -49,16 +49,16 @@ type diskCall struct {
 // postponedWork holds the work that waits for a disk that hangs. The zero value is ready to use.
 type postponedWork struct {
 	mu sync.Mutex // mu guards the fields below. No other lock is acquired while it is held.
-	// abandoned holds the calls that still run, although their callers have stopped waiting for them. exclusive counts
-	// those with isExclusive.
+	// abandoned holds the calls that still run, although their callers have stopped waiting for them. exclusive is the
+	// number of these calls that open, create or delete a log.
 	abandoned map[kafka.TopicPartition]bool
 	exclusive int
 	// deletions holds the topic IDs of the logs that have yet to be deleted.
 	deletions map[kafka.TopicPartition]kafka.UUID
 }
 
-// mayStart reports whether a call could finish without waiting for an abandoned one. It thereby keeps the calls of each
-// partition in order.
+// mayStart reports whether a call could finish without waiting for an abandoned one. A partition's call must also not
+// overtake its abandoned predecessor.
 func (w *postponedWork) mayStart(c diskCall) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

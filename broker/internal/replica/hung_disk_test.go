@@ -89,6 +89,37 @@ func TestHungDisk(t *testing.T) {
 		expect(t, "reports after the hang", reports, 1)
 	})
 
+	withCase(t, "refuses to move a replica", func(t *testing.T, fx *fixture) {
+		fx.create(1)
+		for _, noticedAfter := range []time.Duration{0, 3 * time.Second} {
+			end := fx.hangData(noticedAfter)
+			expectError(t, "the move", fx.m.AlterLogDir(events, "/b"), kerr.KafkaStorageError)
+			end()
+		}
+	}, "/b")
+
+	withCase(t, "has other spare fetchers than another hung disk", func(t *testing.T, fx *fixture) {
+		fx.startLeaders()
+		first, second := fx.create(2, 1), fx.replica(fx.createOnB("other"))
+		fx.m.SetHungDirs([]string{"/data"})
+		blocked := fx.m.fetchers.fetcherFor(2, second)
+		fx.m.SetHungDirs([]string{"/b"})
+		expect(t, "the fetchers are the same", fx.m.fetchers.fetcherFor(2, first) == blocked, false)
+	}, "/b")
+
+	withCase(t, "reports the directory after a removal that it has missed", func(t *testing.T, fx *fixture) {
+		fx.create(2, 1)
+		fx.controller.assignedDirs()
+		assign := func(replicas nodes, dirs ...kafka.UUID) metadata.Record {
+			return &metadata.PartitionChangeRecord{
+				TopicID: fx.ids[events.Topic], Leader: 2, Replicas: replicas, ISR: nodes{2}, Directories: dirs,
+				LeaderRecoveryState: metadata.RecoveryUnchanged,
+			}
+		}
+		fx.apply(assign(nodes{2}, dirA), assign(nodes{2, 1}, dirA, kafka.UnassignedDirectory))
+		expect(t, "reported directories", fx.controller.assignedDirs(), []kafka.UUID{dirA})
+	}, "/b")
+
 	withCase(t, "postpones a deletion", func(t *testing.T, fx *fixture) {
 		fx.create(1)
 		end := fx.hangData(0)

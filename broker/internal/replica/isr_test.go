@@ -13,6 +13,7 @@ import (
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
+	"moldau.dev/moldau/internal/kafka/extension/operations"
 )
 
 var errNoController = errors.New("no controller")
@@ -386,5 +387,38 @@ func TestUnconfirmedISRExpansionHoldsBackHighWatermark(t *testing.T) {
 		if p := result(); !p.acknowledged || p.err != nil {
 			t.Fatalf("got %+v, want an acknowledgement because replica 2 is not in the ISR", p)
 		}
+	})
+}
+
+func TestLeaderKeepsOnlyTheDemotedFollowersThatItNeeds(t *testing.T) {
+	withFixture(t, func(t *testing.T, fx *fixture) {
+		fx.configure(events.Topic, func(c *config.Topic) { c.MinInSyncReplicas = 2 })
+		r := fx.create(1, 2, 3)
+		expectISR := func(want ...kafka.NodeID) {
+			t.Helper()
+			synctest.Wait()
+			if got := r.core.Registration().ISR; !slices.Equal(got, want) {
+				t.Fatalf("the ISR is %v, want %v", got, want)
+			}
+		}
+		demote := func(id int32, cause operations.Cause) {
+			fx.apply(metadata.DemotionRecord(operations.Demotion{NodeID: id, Cause: cause}))
+		}
+		demote(3, operations.CauseManual)
+		expectISR(1, 2)
+		fx.follow(3, 0)
+		expectISR(1, 2)
+
+		// The broker that was demoted by hand replaces the sick one.
+		demote(2, operations.CauseDisk)
+		expectISR(1, 2)
+		fx.follow(3, 0)
+		expectISR(1, 2, 3)
+		for range 3 { // The metadata has the same three changes.
+			fx.change(metadata.PartitionChangeRecord{ISR: []kafka.NodeID{1, 2, 3}})
+		}
+		expectISR(1, 3)
+		fx.follow(2, 0)
+		expectISR(1, 3)
 	})
 }

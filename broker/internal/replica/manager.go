@@ -185,8 +185,7 @@ func (m *Manager) Replicas() []*Replica {
 	return all
 }
 
-// isEligible reports whether the controller would accept the node into the ISR. A demoted node is eligible only
-// while the ISR is below its minimum. The caller must hold r.mu.
+// isEligible reports whether the controller would accept the node into the ISR.
 //
 // Differs from Kafka: a replica whose log directory is offline is not expected to join the ISR. In Kafka, the leader
 // delays every record for such a replica until replica.lag.time.max.ms has passed.
@@ -199,9 +198,6 @@ func (r *Replica) isEligible(id kafka.NodeID, epoch kafka.BrokerEpoch) bool {
 	}
 	p := image.Partition(r.TopicPartition())
 	if p == nil {
-		return false
-	}
-	if image.IsDemoted(id) && r.core.HasEnoughReplicas(r.Log().Config().MinInSyncReplicas) {
 		return false
 	}
 	dir, ok := p.Directory(id)
@@ -250,6 +246,11 @@ func (m *Manager) Apply(delta *metadata.Delta, image *metadata.Image) {
 	}
 	if len(changed) > 0 || len(delta.Brokers()) > 0 {
 		m.fetchers.startFetches(image)
+	}
+	if delta.MarksChanged() && len(image.DemotedNodes()) > 0 {
+		for _, r := range m.Replicas() {
+			r.removeDemoted()
+		}
 	}
 }
 
@@ -311,9 +312,10 @@ func (m *Manager) applyPartition(topic *metadata.Topic, id int32, isNew bool, wa
 		r.trackMove(p)
 		err = r.update(registrationOf(p), m.now(), wakeups)
 	}
-	if dir, _ := p.Directory(m.options.NodeID); err == nil && dir == kafka.LostDirectory {
+	dir, _ := p.Directory(m.options.NodeID)
+	if err == nil && (dir == kafka.LostDirectory || dir == kafka.UnassignedDirectory) {
 		// Report the replica's real log directory to the controller. While the log could not be opened, this node may
-		// have reported that directory as lost.
+		// have reported that directory as lost. A single change may also have removed the replica and added it again.
 		m.assignments.add(r)
 	}
 	m.updateOfflineState(tp, isNew, err)
@@ -362,6 +364,7 @@ func (m *Manager) getOrCreateReplica(
 	atomicptr.Store(&r.currentRules, &kafkaRules)
 	r.lastLogStart.Store(int64(log.LogStartOffset()))
 	r.eligible = r.isEligible
+	r.replaces = func(member, id kafka.NodeID) bool { return m.Image().Replaces(r.TopicPartition(), member, id) }
 	log.OnChange(r.recheckWaiters)
 	m.mu.Lock()
 	r.stats = m.topics.acquire(tp.Topic)

@@ -94,8 +94,8 @@ func (m *Manager) dirForNewReplica(tp kafka.TopicPartition, assigned kafka.UUID)
 
 // AlterLogDir starts moving a replica to the log directory with the given absolute path, and cancels any other move of
 // the replica. If this node does not host the replica, AlterLogDir returns REPLICA_NOT_AVAILABLE or
-// UNKNOWN_TOPIC_OR_PARTITION, and the replica is created in that directory if it is assigned later. Other errors come
-// from storage.Manager.Move.
+// UNKNOWN_TOPIC_OR_PARTITION, and the replica is created in that directory if it is assigned later. It returns
+// KAFKA_STORAGE_ERROR while a disk hangs. Other errors come from storage.Manager.Move.
 func (m *Manager) AlterLogDir(tp kafka.TopicPartition, dir string) error {
 	if _, err := m.options.Logs.Destination(tp, dir); err != nil {
 		return err
@@ -113,15 +113,21 @@ func (m *Manager) AlterLogDir(tp kafka.TopicPartition, dir string) error {
 		}
 		return err
 	}
-	// Hold the replica's write lock, so that an earlier move to another log directory cannot replace the log
-	// concurrently.
-	return r.writeLog(func(*storage.Log) error {
-		future, err := m.options.Logs.Move(tp, dir)
-		if future != nil {
-			m.moves.add(move{r, future})
-		}
-		return err
+	if hung, _ := m.options.Logs.CountHungDirs(); hung > 0 {
+		return errDiskHangs
+	}
+	_, err = m.awaitDisk(diskCall{partition: tp, log: r.Log(), isExclusive: true}, func() (struct{}, error) {
+		// Hold the replica's write lock, so that an earlier move to another log directory cannot replace the log
+		// concurrently.
+		return struct{}{}, r.writeLog(func(*storage.Log) error {
+			future, err := m.options.Logs.Move(tp, dir)
+			if future != nil {
+				m.moves.add(move{r, future})
+			}
+			return err
+		})
 	})
+	return err
 }
 
 // runMoves moves the queued replicas to their new log directories, at most AlterLogDirsThreads at a time, until ctx is

@@ -27,6 +27,8 @@ type Replica struct {
 	stats *TopicStats
 	// eligible caches the method value r.isEligible, so that passing it as a callback does not allocate.
 	eligible func(kafka.NodeID, kafka.BrokerEpoch) bool
+	// replaces is likewise the callback for partition.Limits.Replaces.
+	replaces func(member, id kafka.NodeID) bool
 	// fetcher replicates the partition from its leader, or is nil. It is guarded by Manager.applyMu.
 	fetcher *replicaFetcher
 	// tierStart is the leader epoch in which Tier.StartFollower is replacing the log, or nil. The replica must not
@@ -188,6 +190,7 @@ func (r *Replica) limits() partition.Limits {
 		MinInSyncReplicas: r.Log().Config().MinInSyncReplicas,
 		ReplicaLagTimeMax: r.manager.options.ReplicaLagTimeMax,
 		Eligible:          r.eligible,
+		Replaces:          r.replaces,
 	}
 }
 
@@ -215,6 +218,7 @@ func (r *Replica) update(registration partition.Registration, now time.Time, wak
 	r.manager.isr.add(r, r.core.ProposeRecovered())
 	r.mu.Unlock()
 	r.isSuspended.Store(false)
+	r.removeDemoted()
 	if held {
 		r.manager.tier.Wake()
 	}

@@ -41,6 +41,7 @@ type replicaFetcher struct {
 	// not include. If that broker cannot end a long poll, the connection is closed instead, and interrupted is set.
 	urgent, interrupted bool
 	timer               *time.Timer
+	progress            appendProgress
 }
 
 func newReplicaFetcher(m *Manager, leader kafka.NodeID, client *peer.Client) *replicaFetcher {
@@ -137,6 +138,7 @@ func (f *replicaFetcher) fetch() {
 		} else if next.IsUnchanged() && req.MinBytes <= 1 { // The first record ends an idle wait, despite MinBytes.
 			idleWait = f.idleWait()
 		}
+		f.progress.recordRequest(now)
 		// Sending the fetch request fails only if the client for the leader has been closed.
 		f.inFlight = f.client.SendLongPoll(f.leader, req, idleWait, f.onResponse) == nil
 		return
@@ -223,6 +225,9 @@ func (f *replicaFetcher) onResponse(resp kmsg.Response, err error) {
 	f.mu.Lock()
 	f.failing = false
 	f.core.RequestSucceeded(fetchResp.SessionID)
+	if hasRecords(fetchResp) {
+		f.progress.receivedAt = f.manager.now()
+	}
 	f.mu.Unlock()
 	if !f.copiesMoves && len(fetchResp.Topics) > 0 {
 		f.manager.options.Admission.NoteReplication()
@@ -232,6 +237,17 @@ func (f *replicaFetcher) onResponse(resp kmsg.Response, err error) {
 		return
 	}
 	f.fetchNext()
+}
+
+func hasRecords(resp *kmsg.FetchResponse) bool {
+	for i := range resp.Topics {
+		for j := range resp.Topics[i].Partitions {
+			if len(resp.Topics[i].Partitions[j].RecordBatches) > 0 {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 func (f *replicaFetcher) fetchNext() {

@@ -329,7 +329,7 @@ var bugs = []bug{
 	{
 		name:       "advance the high watermark below the min ISR",
 		file:       "replica/partition/high_watermark.go",
-		right:      " || !p.HasEnoughReplicas(limits.MinInSyncReplicas)",
+		right:      " || len(p.registration.ISR) < p.effectiveMinISR(limits.MinInSyncReplicas)",
 		wrong:      "",
 		simulation: cores,
 		violation:  incomplete,

@@ -32,6 +32,17 @@ func (m *Manager) CountHungDirs() (hung, working int) {
 	return hung, working
 }
 
+// HungDirSet returns a number that identifies the set of the log directories that hang. It is 0 if none does, and
+// otherwise positive. With more than 62 directories, different sets can have the same number.
+func (m *Manager) HungDirSet() (set int) {
+	for i, d := range m.dirs {
+		if d.err() == nil && d.isHung.Load() {
+			set |= 1 << (i % 62)
+		}
+	}
+	return set
+}
+
 // IsHung reports whether the disk of the log is known to hang. A method that takes the log's lock or accesses its files
 // may then block indefinitely.
 func (l *Log) IsHung() bool { return l.dir.isHung.Load() }

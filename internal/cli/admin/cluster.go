@@ -53,6 +53,8 @@ func paintNodeState(env *cmdline.Env, n *admin.Node) string {
 		return env.Bad("fenced")
 	case n.Unreachable:
 		return env.Bad("unreachable")
+	case n.Demoted:
+		return env.Bad("demoted")
 	case !n.Broker:
 		return ""
 	default:

@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -17,9 +18,9 @@ func (t *commandGroup) newClusterDemote() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "demote [NODE]",
 		Short: "Move leadership away from a node that keeps running",
-		Long: `Demote a node. It stops leading partitions, coordinators and the quorum, and it
-leaves each ISR that has min.insync.replicas members without it. It keeps its replicas and
-goes on copying them. It still leads the partitions that no other broker can lead.
+		Long: `Demote a node. It stops leading partitions, coordinators and the quorum. It leaves
+each ISR in which min.insync.replicas other members remain. It keeps its replicas and goes
+on copying them. It still leads the partitions that no other broker can lead.
 
 The demotion lasts until --cancel is used, even if the node restarts. Its leaderships then
 return gradually. The controller also demotes a node by itself if its disk hangs, its links
@@ -86,4 +87,17 @@ func listDemotions(ctx context.Context, s *session) error {
 		}
 		return table.Write()
 	})
+}
+
+// noteSickTargets explains why the moves to some of the given brokers will wait. It is silent if that is unknown.
+func (s *session) noteSickTargets(ctx context.Context, targets []int32) {
+	if len(targets) == 0 {
+		return
+	}
+	status, _ := s.admin.Demotions(ctx)
+	for _, d := range status.Demotions {
+		if d.Cause != operations.CauseManual && slices.Contains(targets, d.NodeID) {
+			s.env.Notef("moldau: the moves to broker %d wait until its demotion ends: %s", d.NodeID, d.Detail)
+		}
+	}
 }

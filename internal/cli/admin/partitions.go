@@ -80,6 +80,11 @@ progress.`,
 			if err != nil {
 				return err
 			}
+			var targets []int32
+			for _, r := range all {
+				targets = append(targets, r.Adding...)
+			}
+			s.noteSickTargets(ctx, targets)
 			return s.writeMoves(all)
 		}),
 	}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -179,10 +180,17 @@ func (r *moveFlags) execute(ctx context.Context, s *session, plan *admin.Reassig
 	}
 	copies := 0
 	bytes := int64(0)
+	var targets []int32
 	for _, p := range plan.Partitions {
 		copies += p.Copies()
 		bytes += max(0, orUnknown(p.CopyBytes))
+		for _, id := range p.Replicas {
+			if !slices.Contains(p.Previous, id) {
+				targets = append(targets, id)
+			}
+		}
 	}
+	s.noteSickTargets(ctx, targets)
 	prompt := fmt.Sprintf("Move %s of %s (%s)?",
 		human.Count(copies, "replica"), human.Count(len(plan.Partitions), "partition"), human.Bytes(bytes))
 	if r.confirm.WillPrompt() && !s.out.JSON() {

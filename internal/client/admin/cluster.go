@@ -27,6 +27,8 @@ type Node struct {
 	Fenced bool `json:"fenced"`
 	// Unreachable indicates that the broker is not fenced but does not respond.
 	Unreachable bool `json:"unreachable,omitempty"`
+	// Demoted indicates that the node leads only where no other node can (ADR 30).
+	Demoted bool `json:"demoted,omitempty"`
 	// Version is the Kafka release that the broker is compatible with.
 	Version string `json:"kafkaVersion"`
 	Leaders int    `json:"leaders"`
@@ -110,6 +112,7 @@ func (cl *Client) ListNodes(ctx context.Context) (_ []Node, err error) {
 	if err != nil {
 		return nil, err
 	}
+	cl.readDemotions(ctx, o)
 	if dirs, err := cl.kadm.DescribeAllLogDirs(ctx, nil); ignorePartial(err) == nil {
 		for i := range o.Nodes {
 			if described, ok := dirs[o.Nodes[i].NodeID]; ok && described.Error() == nil {
@@ -149,7 +152,7 @@ type overview struct {
 	Moves map[replicaKey]pendingMove
 	// FencedErr and QuorumErr are the errors that have prevented reading the fenced brokers and the quorum.
 	FencedErr, QuorumErr error
-	// Demotions is read only for the health check. DemotionsErr is the error that has prevented that.
+	// Demotions is set by readDemotions. DemotionsErr is the error that has prevented that.
 	Demotions    operations.DemotionStatus
 	DemotionsErr error
 	// Unsupported holds those of the optional APIs that a broker does not support.

@@ -141,13 +141,19 @@ func (h *ClusterHealth) Err() error {
 	} else if len(h.FullLogDirs) > 0 {
 		hint = "a broker with a full disk still serves reads, and accepts writes again as soon as there is space: " +
 			"delete topics or records,\n" + "lower retention.ms or retention.bytes, or enlarge the disk"
-	} else if len(h.Demoted)+len(h.Symptoms) > 0 {
-		hint = "'moldau cluster demote' shows the details; see docs/operations/sick-brokers.md"
+	} else if len(h.Demoted) > 0 {
+		hint = fmt.Sprintf(demotedHint, h.Demoted[0].NodeID)
+	} else if len(h.Symptoms) > 0 {
+		hint = "reduce the load, or repair the network or the disks; if one node is at fault, " +
+			"run 'moldau cluster demote NODE';\nsee docs/operations/sick-brokers.md"
 	} else if len(h.Stale) > 0 {
 		hint = fmt.Sprintf("check the log of broker %s and its connection to the controllers", joinIDs(h.Stale))
 	}
 	return withHint(errors.New("the cluster is unhealthy: "+strings.Join(h.Problems(), ", ")), "%s", hint)
 }
+
+const demotedHint = "repair the node; an automatic demotion then ends after a waiting time, and\n" +
+	"'moldau cluster demote --cancel %d' ends any demotion at once; see docs/operations/sick-brokers.md"
 
 const awaitedHint = "partitions are waiting for broker %s, which may have the only copy of some records;\n" +
 	"if it is up, its log shows why it cannot use them, for example because a disk is missing or was replaced;\n" +
@@ -228,7 +234,7 @@ func (cl *Client) readHealth(ctx context.Context, o *overview, disks func() disk
 	return h
 }
 
-// readDemotions sets o.Demotions and o.DemotionsErr, if there is an active controller that can demote nodes.
+// readDemotions sets o.Demotions, o.DemotionsErr and Node.Demoted, if the active controller can demote nodes.
 func (cl *Client) readDemotions(ctx context.Context, o *overview) {
 	if o.Quorum == nil || o.Quorum.LeaderID < 0 {
 		return
@@ -238,6 +244,12 @@ func (cl *Client) readDemotions(ctx context.Context, o *overview) {
 	o.Demotions, o.DemotionsErr = cl.Demotions(ctx)
 	if errors.Is(o.DemotionsErr, rpc.ErrUnsupported) {
 		o.DemotionsErr = nil
+	}
+	for i := range o.Nodes {
+		n := &o.Nodes[i]
+		n.Demoted = slices.ContainsFunc(o.Demotions.Demotions, func(d operations.Demotion) bool {
+			return d.NodeID == n.NodeID
+		})
 	}
 }
 

@@ -151,7 +151,7 @@ const StoreViewFeature = "moldau.store.view.version"
 // DelayFeature is like DisklessFeature, for a broker that can serve delay topics (ADR 26).
 const DelayFeature = "moldau.delay.version"
 
-// DemotionFeature is like DisklessFeature, for a leader that keeps demoted brokers out of its ISRs (ADR 30).
+// DemotionFeature is like DisklessFeature, for a broker that reports symptoms (ADR 30).
 const DemotionFeature = "moldau.demotion.version"
 
 // The 2⁵⁶ producer IDs from FirstDelayProducerID on are reserved for the deliveries from delay topics (ADR 26).

@@ -53,11 +53,10 @@ var sicknesses = []sickness{
 		resume := func() { victim.process.Signal(syscall.SIGCONT) }
 		return c.alternate(pause, 99*time.Millisecond, resume, time.Millisecond)
 	}},
+	{name: "Each write and sync takes 100 ms", isSlowdown: true, onlyMoldau: true, inject: slowDownDisks},
 	{
-		name: "Each write and sync takes 100 ms", isSlowdown: true, onlyMoldau: true,
-		inject: func(c *cluster, victim *node) func() {
-			return c.delayDisk(victim, diskCalls, 100*time.Millisecond)
-		},
+		name: "Each write and sync of the active controller takes 100 ms", isSlowdown: true, ofController: true,
+		onlyMoldau: true, inject: slowDownDisks,
 	},
 	{name: "It loses 20 % of its packets", isSlowdown: true, inject: func(c *cluster, victim *node) func() {
 		victim.drop("numgen random mod 100 < 20")
@@ -75,6 +74,10 @@ var sicknesses = []sickness{
 var onReplicationPort = fmt.Sprint("tcp dport ", replicationPort)
 
 func hangAllDisks(c *cluster, victim *node) (end func()) { return c.freeze(victim.disks...) }
+
+func slowDownDisks(c *cluster, victim *node) (end func()) {
+	return c.delayDisk(victim, diskCalls, 100*time.Millisecond)
+}
 
 // freeze blocks all writes to the file systems. A process that waits for one cannot be killed, so they are also thawed
 // if the test is interrupted.

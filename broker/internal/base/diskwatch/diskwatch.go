@@ -1,7 +1,7 @@
 // Package diskwatch measures for how long the file operations in a directory have been unfinished (ADR 30).
 //
-// An operation only counts its start and its end, without a lock or a clock. The caller's periodic samples supply the
-// time. Nothing in this package waits for a disk, so it keeps working while one hangs.
+// An operation counts its start and its end without a lock, and the caller's periodic samples supply the time. Only a
+// write also reads the clock. Nothing in this package waits for a disk, so it keeps working while one hangs.
 //
 // Apache Kafka has no counterpart. Pebble's vfs.WithDiskHealthChecks has the same purpose.
 package diskwatch
@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"moldau.dev/moldau/broker/internal/base/percpu"
 	"moldau.dev/moldau/internal/base/vfs"
@@ -32,6 +33,11 @@ type FS struct {
 type dir struct {
 	path           string
 	writes, others pending
+	written, syncs percpu.Counter
+	// longestWrite is the value for Sample.LongestWrite.
+	longestWrite atomic.Int64
+	// created is the base for reading only the monotonic clock, which is faster than time.Now.
+	created time.Time
 
 	isProbing atomic.Bool
 	// Only Sample uses the following fields.
@@ -48,7 +54,7 @@ func New(inner vfs.FS, paths []string) *FS {
 	slices.Sort(cleaned)
 	f := &FS{FS: inner}
 	for _, path := range append(slices.Compact(cleaned), "") {
-		f.dirs = append(f.dirs, &dir{path: path})
+		f.dirs = append(f.dirs, &dir{path: path, created: time.Now()})
 	}
 	return f
 }
@@ -66,8 +72,8 @@ func (f *FS) dirOf(name string) *dir {
 	return f.dirs[len(f.dirs)-1]
 }
 
-// Sample describes one directory. Its durations are numbers of calls of FS.Sample, so a pause of the process does not
-// count as a delay of the disk. They are lower bounds.
+// Sample describes one directory. Its ages are numbers of calls of FS.Sample, so a pause of the process does not count
+// as a delay of the disk. They are lower bounds.
 type Sample struct {
 	Path string
 	// OldestWrite is the age of the oldest unfinished write.
@@ -77,6 +83,10 @@ type Sample struct {
 	Probe int
 	// SinceWrite is the time since a write has last finished.
 	SinceWrite int
+	// LongestWrite is the duration of the slowest write that has finished since the previous sample, or 0 if none has.
+	LongestWrite time.Duration
+	// Written is the number of bytes that have ever been passed to writes, and Syncs is the number of syncs.
+	Written, Syncs int64
 }
 
 // Sample returns the state of each directory, and starts the probes that are due. It must be called at a fixed
@@ -100,7 +110,10 @@ func (f *FS) Sample() []Sample {
 				go f.probe(d)
 			}
 		}
-		samples[i] = Sample{Path: d.path, OldestWrite: oldestWrite, Probe: d.probeAge, SinceWrite: d.sinceWrite}
+		samples[i] = Sample{
+			Path: d.path, OldestWrite: oldestWrite, Probe: d.probeAge, SinceWrite: d.sinceWrite,
+			LongestWrite: time.Duration(d.longestWrite.Swap(0)), Written: d.written.Load(), Syncs: d.syncs.Load(),
+		}
 	}
 	return samples
 }
@@ -157,6 +170,11 @@ func (p *pending) sample() (age int, finished int64) {
 	return p.age, finished
 }
 
+func (d *dir) startSync() *counts {
+	d.syncs.Add(1)
+	return d.others.start()
+}
+
 // OpenFile implements vfs.FS.
 func (f *FS) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
 	d := f.dirOf(name)
@@ -188,7 +206,7 @@ func (f *FS) MkdirAll(name string, perm fs.FileMode) error {
 
 // SyncDir implements vfs.FS.
 func (f *FS) SyncDir(name string) error {
-	defer f.dirOf(name).others.start().finish()
+	defer f.dirOf(name).startSync().finish()
 	return f.FS.SyncDir(name)
 }
 
@@ -207,7 +225,7 @@ type volume struct {
 }
 
 func (v volume) Sync() error {
-	defer v.dir.others.start().finish()
+	defer v.dir.startSync().finish()
 	return v.Volume.Sync()
 }
 
@@ -217,8 +235,16 @@ type file struct {
 }
 
 func (f *file) WriteAt(b []byte, position int64) (int, error) {
-	defer f.dir.writes.start().finish()
-	return f.File.WriteAt(b, position)
+	d := f.dir
+	defer d.writes.start().finish()
+	d.written.Add(int64(len(b)))
+	began := time.Since(d.created)
+	n, err := f.File.WriteAt(b, position)
+	took := int64(max(time.Since(d.created)-began, 1))
+	for longest := d.longestWrite.Load(); took > longest && !d.longestWrite.CompareAndSwap(longest, took); {
+		longest = d.longestWrite.Load()
+	}
+	return n, err
 }
 
 func (f *file) ReadAt(b []byte, position int64) (int, error) {
@@ -227,7 +253,7 @@ func (f *file) ReadAt(b []byte, position int64) (int, error) {
 }
 
 func (f *file) Sync() error {
-	defer f.dir.others.start().finish()
+	defer f.dir.startSync().finish()
 	return f.File.Sync()
 }
 

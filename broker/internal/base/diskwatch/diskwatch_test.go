@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/must"
@@ -69,7 +70,7 @@ func TestHungWriteAgesOnlyItsOwnDirectory(t *testing.T) {
 			}
 		}
 		release()
-		if after := f.sample(1)["/a/b"]; after != (Sample{Path: "/a/b"}) {
+		if after := f.sample(1)["/a/b"]; after.OldestWrite+after.Probe+after.SinceWrite != 0 {
 			t.Errorf("after the recovery: %+v", after)
 		}
 		if _, err := f.Stat("/a/b/" + probeFile); err == nil {
@@ -107,6 +108,23 @@ func TestIdleDiskIsNotProbed(t *testing.T) {
 		f.sample(10)
 		if n := f.faults.Count() - before; n != 0 {
 			t.Errorf("%d operations", n)
+		}
+	})
+}
+
+func TestSampleHasTheLongestWriteAndTheLoad(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		for _, delay := range []time.Duration{time.Second, time.Minute, time.Second} {
+			f.faults.SetHook(func(faultfs.Op) { time.Sleep(delay) })
+			must.Get(f.files["/ab"].WriteAt([]byte("ab"), 0))(t)
+		}
+		must.OK(t, f.files["/ab"].Sync())
+		must.OK(t, f.SyncDir("/ab"))
+		for _, want := range []time.Duration{time.Minute, 0} {
+			if got := f.sample(1)["/ab"]; got.LongestWrite != want || got.Written != 6 || got.Syncs != 2 {
+				t.Errorf("got %+v, want the time %v", got, want)
+			}
 		}
 	})
 }

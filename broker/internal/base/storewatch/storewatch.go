@@ -2,12 +2,14 @@
 //
 // A request that fails or takes long proves little, because it may be large, invalid or canceled. It therefore only
 // starts a probe, which reads a key that does not exist. A store that is idle, or that responds to any request, is not
-// probed.
+// probed. Writes are also watched by themselves, because a store can refuse them and still serve reads. Their probe
+// writes one byte and deletes it again. A broker that makes no writes therefore never writes a probe.
 //
 // Apache Kafka has no counterpart.
 package storewatch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -36,6 +38,12 @@ type Store struct {
 	probes sync.WaitGroup
 
 	mu sync.Mutex // mu guards the fields below. No other lock is acquired while it is held.
+	// all covers every request, and writes only the writes.
+	all, writes progress
+}
+
+// progress describes the responses to one kind of request.
+type progress struct {
 	// respondedAt is the time of the last response. waitingSince is the start of the first request after it, or zero.
 	respondedAt, waitingSince time.Time
 	// probingSince is the start of the first probe since the last response, or zero.
@@ -47,43 +55,65 @@ type Store struct {
 	isWanted bool
 }
 
+func (p *progress) isFresh() bool {
+	return time.Since(p.respondedAt) < freshTime && time.Since(p.failedAt) >= settleTime
+}
+
 // New returns a Store that passes all requests to inner.
 func New(inner objstore.Store) *Store { return &Store{Store: inner} }
 
-// Sample returns for how long the store has responded neither to probes nor to other requests. It starts a probe if
-// one is due, and never waits for it. The probe ends with ctx. Sample must be called periodically.
-func (s *Store) Sample(ctx context.Context) (unreachableFor time.Duration) {
+// Sample returns for how long the store has responded neither to probes nor to other requests, and the same for writes
+// alone. It starts the probes that are due, and never waits for them. They end with ctx. Sample must be called
+// periodically.
+func (s *Store) Sample(ctx context.Context) (unreachableFor, unwritableFor time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now := time.Now()
-	isSuspect := !s.waitingSince.IsZero() && now.Sub(s.waitingSince) >= suspicionTime
-	if !s.isProbing && (isSuspect || s.isWanted) {
-		s.isProbing = true
-		s.isWanted = false
-		s.probes.Go(func() { s.probe(ctx) })
-	}
-	if s.isProbing && s.probingSince.IsZero() {
-		s.probingSince = now
-	}
-	if s.probingSince.IsZero() {
-		return 0
-	}
-	return now.Sub(s.probingSince)
+	return s.sampleLocked(ctx, &s.all, s.readProbe), s.sampleLocked(ctx, &s.writes, s.writeProbe)
 }
 
-func (s *Store) probe(ctx context.Context) {
+func (s *Store) sampleLocked(ctx context.Context, p *progress, probe func(context.Context) error) time.Duration {
+	now := time.Now()
+	isSuspect := !p.waitingSince.IsZero() && now.Sub(p.waitingSince) >= suspicionTime
+	if !p.isProbing && (isSuspect || p.isWanted) {
+		p.isProbing = true
+		p.isWanted = false
+		s.probes.Go(func() { s.runProbe(ctx, p, probe) })
+	}
+	if isSuspect && p.probingSince.IsZero() {
+		p.probingSince = now
+	}
+	if p.probingSince.IsZero() {
+		return 0
+	}
+	return now.Sub(p.probingSince)
+}
+
+func (s *Store) runProbe(ctx context.Context, p *progress, probe func(context.Context) error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
+	err := probe(ctx)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p.isProbing = false
+	if !isResponse(err) {
+		p.failedAt = time.Now()
+	}
+}
+
+func (s *Store) readProbe(ctx context.Context) error {
 	r, err := s.Open(ctx, probeKey, 0, 1)
 	if err == nil {
 		_ = r.Close()
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.isProbing = false
-	if !isResponse(err) {
-		s.failedAt = time.Now()
+	return err
+}
+
+func (s *Store) writeProbe(ctx context.Context) error {
+	err := s.Replace(ctx, probeKey, []byte{'\n'})
+	if err == nil {
+		_ = s.Delete(ctx, probeKey) // Otherwise the next probe replaces the object.
 	}
+	return err
 }
 
 // Reachable reports whether the store has responded recently, and no probe has failed recently. If the last response
@@ -91,44 +121,52 @@ func (s *Store) probe(ctx context.Context) {
 func (s *Store) Reachable() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	age := time.Since(s.respondedAt)
-	s.isWanted = age >= freshTime/2
-	return age < freshTime && time.Since(s.failedAt) >= settleTime
+	s.all.isWanted = time.Since(s.all.respondedAt) >= freshTime/2
+	return s.all.isFresh()
 }
 
-// Wait waits for the last probe. The context of Sample must be done, and Sample must not be called any more.
+// Writable is like Reachable for writes, but starts no probe.
+func (s *Store) Writable() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.writes.isFresh()
+}
+
+// Wait waits for the last probes. The context of Sample must be done, and Sample must not be called any more.
 func (s *Store) Wait() { s.probes.Wait() }
 
 func isResponse(err error) bool {
 	return err == nil || errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrExist)
 }
 
-// watch returns the error of a request.
-func (s *Store) watch(request func() error) error {
+// watch returns the error of a request, which belongs to the given kinds.
+func (s *Store) watch(request func() error, kinds ...*progress) error {
 	s.mu.Lock()
-	if s.waitingSince.IsZero() {
-		s.waitingSince = time.Now()
+	for _, p := range kinds {
+		p.waitingSince = cmp.Or(p.waitingSince, time.Now())
 	}
 	s.mu.Unlock()
 	err := request()
 	if isResponse(err) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.respondedAt = time.Now()
-		s.waitingSince = time.Time{}
-		s.probingSince = time.Time{}
+		for _, p := range kinds {
+			p.respondedAt = time.Now()
+			p.waitingSince = time.Time{}
+			p.probingSince = time.Time{}
+		}
 	}
 	return err
 }
 
 // Create implements objstore.Store.
 func (s *Store) Create(ctx context.Context, key string, r io.Reader, size int64) error {
-	return s.watch(func() error { return s.Store.Create(ctx, key, r, size) })
+	return s.watch(func() error { return s.Store.Create(ctx, key, r, size) }, &s.all, &s.writes)
 }
 
 // Replace implements objstore.Store.
 func (s *Store) Replace(ctx context.Context, key string, data []byte) error {
-	return s.watch(func() error { return s.Store.Replace(ctx, key, data) })
+	return s.watch(func() error { return s.Store.Replace(ctx, key, data) }, &s.all, &s.writes)
 }
 
 // Open implements objstore.Store.
@@ -136,6 +174,6 @@ func (s *Store) Open(ctx context.Context, key string, position, length int64) (r
 	err = s.watch(func() error {
 		r, err = s.Store.Open(ctx, key, position, length)
 		return err
-	})
+	}, &s.all)
 	return r, err
 }

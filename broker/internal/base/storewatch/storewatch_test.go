@@ -14,14 +14,21 @@ import (
 	"moldau.dev/moldau/internal/objstore"
 )
 
-// flakyStore is an empty store whose writes always fail, and whose reads can hang.
+// flakyStore is an empty store that rejects all objects but the probe's. Its reads can hang, and its writes can fail.
 type flakyStore struct {
 	objstore.Store
-	isDown atomic.Bool
-	reads  atomic.Int32
+	isDown, isReadOnly atomic.Bool
+	reads              atomic.Int32
 }
 
-func (f *flakyStore) Replace(context.Context, string, []byte) error { return errors.New("too large") }
+func (f *flakyStore) Replace(_ context.Context, key string, _ []byte) error {
+	if key != probeKey || f.isDown.Load() || f.isReadOnly.Load() {
+		return errors.New("rejected")
+	}
+	return nil
+}
+
+func (f *flakyStore) Delete(context.Context, string) error { return nil }
 
 func (f *flakyStore) Open(ctx context.Context, _ string, _, _ int64) (io.ReadCloser, error) {
 	f.reads.Add(1)
@@ -45,7 +52,7 @@ func watchTest(t *testing.T, test func(t *testing.T, f *flakyStore, s *Store, sa
 		test(t, f, s, func(d time.Duration) (last time.Duration) {
 			for began := time.Now(); time.Since(began) < d; synctest.Wait() {
 				time.Sleep(500 * time.Millisecond)
-				last = s.Sample(t.Context())
+				last, _ = s.Sample(t.Context())
 			}
 			return last
 		})
@@ -83,6 +90,22 @@ func TestLostStoreIsProbedUntilItResponds(t *testing.T) {
 		sample(time.Second)
 		if !s.Reachable() {
 			t.Error("the store does not count as reachable after a request for a probe")
+		}
+	})
+}
+
+func TestStoreThatServesOnlyReadsIsUnwritable(t *testing.T) {
+	watchTest(t, func(t *testing.T, f *flakyStore, s *Store, sample sampler) {
+		f.isReadOnly.Store(true)
+		_ = s.Replace(t.Context(), "key", nil)
+		sample(time.Minute)
+		if all, writes := s.Sample(t.Context()); all > 0 || writes != time.Minute-suspicionTime || s.Writable() {
+			t.Errorf("the store is unreachable for %v, and unwritable for %v", all, writes)
+		}
+		f.isReadOnly.Store(false)
+		sample(time.Second)
+		if _, writes := s.Sample(t.Context()); writes > 0 {
+			t.Errorf("the store is still unwritable for %v", writes)
 		}
 	})
 }

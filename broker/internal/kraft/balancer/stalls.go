@@ -14,8 +14,8 @@ type obstacle struct{ text, hint string }
 var (
 	noBroker = obstacle{
 		"every available broker already has a replica of these partitions",
-		"add a broker, bring back one that is offline, cordoned or out of sync, or lower the replication factor with " +
-			"'moldau partitions move --replicas'",
+		"add a broker, bring back one that is offline, cordoned, demoted or out of sync, or lower the " +
+			"replication factor with 'moldau partitions move --replicas'",
 	}
 	noRoom = obstacle{
 		"no suitable broker has enough free disk space",

@@ -282,7 +282,7 @@ func (c *Core) Activate(now time.Time, bootstrap []metadata.Record) Result {
 	c.stops = newStopState(now)
 	c.resumeLeadershipReturns(now)
 	c.decommissions = decommissionState{nextStep: now}
-	c.demotions = demotionState{sickAt: map[kafka.NodeID]time.Time{}}
+	c.demotions = demotionState{sickAt: map[kafka.NodeID]time.Time{}, brokenAt: map[link]time.Time{}}
 	c.nextRebalance = now.Add(c.rebalanceInterval())
 	c.nextUncleanElection = now.Add(c.uncleanElectionInterval())
 

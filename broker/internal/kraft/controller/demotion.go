@@ -1,22 +1,22 @@
 package controller
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/kafka/extension"
 	"moldau.dev/moldau/internal/kafka/extension/operations"
 )
 
 // A demoted node keeps running and replicating, but the cluster avoids depending on it (ADR 30):
 //
 //   - An election chooses it only if no other replica is eligible (see partitionChange.electLeader).
-//   - It leaves each ISR that has min.insync.replicas members without it, and the leaders do not add it again.
+//   - The leaders keep it out of each ISR that has min.insync.replicas members without it (see package partition).
 //   - It transfers the leadership of the quorum.
 //
-// None of this can lose a committed record or leave a partition without a leader. A node passes through these states:
+// None of this can lose a committed record or take a leader from a partition. A node passes through these states:
 //
 //	healthy ──► demoted ──► on probation ──► healthy
 //	               ▲              │
@@ -41,6 +41,10 @@ type demotionState struct {
 	// sickAt holds the last time at which each demoted node had a symptom or was down. A new active controller starts
 	// with the time of its activation.
 	sickAt map[kafka.NodeID]time.Time
+	// suspectedSince holds the time from which each node that is not demoted has been sick in every diagnosis.
+	suspectedSince map[kafka.NodeID]time.Time
+	// brokenAt holds the last time at which a diagnosis has named each link.
+	brokenAt map[link]time.Time
 	// symptoms is the value for DemotionStatus.Symptoms as of diagnosedAt.
 	symptoms    []string
 	diagnosedAt time.Time
@@ -90,7 +94,7 @@ func (c *Core) DescribeDemotions(now time.Time, _ struct{}) Result {
 
 // demote returns the records that demote a node and move its partitions to other leaders.
 func (c *Core) demote(now time.Time, f Finding) []metadata.Record {
-	d := operations.Demotion{NodeID: int32(f.Node), Cause: f.Cause, Detail: f.Detail, Started: now}
+	d := operations.Demotion{NodeID: int32(f.Node), Cause: f.Cause, Subject: f.Subject, Detail: f.Detail, Started: now}
 	if last, isRelapse := c.image.Probation(f.Node); isRelapse {
 		d.Relapses = last.Relapses + 1
 	}
@@ -102,7 +106,7 @@ func (c *Core) demote(now time.Time, f Finding) []metadata.Record {
 	}
 	c.demotions.sickAt[f.Node] = now
 	mark := metadata.DemotionRecord(d)
-	return append([]metadata.Record{mark}, c.withRecords(mark).avoidDemotedBrokers()...)
+	return append([]metadata.Record{mark}, c.withRecords(mark).replaceDemotedLeaders()...)
 }
 
 func recoveryTime(d operations.Demotion) time.Duration {
@@ -144,17 +148,13 @@ func (c *Core) advanceDemotions(now time.Time) []metadata.Record {
 			return []metadata.Record{metadata.ProbationRecord(id, nil)}
 		}
 	}
-	return c.avoidDemotedBrokers()
+	return c.replaceDemotedLeaders()
 }
 
 // reasonToEndDemotion returns why the demotion of a node ends now, or "" if it continues.
 func (c *Core) reasonToEndDemotion(now time.Time, id kafka.NodeID) string {
 	// A node that is down reports no symptoms, which does not show that it has recovered.
-	isUp := c.isActive(id)
-	if c.image.Broker(id) == nil {
-		isUp = c.isVoterCaughtUp(now, id)
-	}
-	if _, isKnown := c.demotions.sickAt[id]; !isKnown || !isUp {
+	if _, isKnown := c.demotions.sickAt[id]; !isKnown || !c.isUp(now, id) {
 		c.demotions.sickAt[id] = now
 	}
 	switch d, _ := c.image.Demotion(id); {
@@ -171,27 +171,26 @@ func (c *Core) reasonToEndDemotion(now time.Time, id kafka.NodeID) string {
 	}
 }
 
-// avoidDemotedBrokers returns the records that elect other leaders in place of demoted brokers, and remove these
-// brokers from the ISRs that do not need them.
-func (c *Core) avoidDemotedBrokers() (records []metadata.Record) {
-	var affected []topicPartition
-	for _, id := range c.image.DemotedNodes() {
-		sharesISR := func(p topicPartition) bool { return len(p.ISR) > 1 && slices.Contains(p.ISR, id) }
-		affected = append(affected, c.replicasWhere(id, sharesISR)...)
+// hasSymptoms reports whether a demoted node has had symptoms just now, or has been down.
+func (c *Core) hasSymptoms(now time.Time, id kafka.NodeID) bool {
+	return now.Sub(cmp.Or(c.demotions.sickAt[id], now)) <= diagnosisLifetime
+}
+
+// isUp reports whether a node is an active broker, or only a controller and caught up.
+func (c *Core) isUp(now time.Time, id kafka.NodeID) bool {
+	if c.image.Broker(id) == nil {
+		return c.isVoterCaughtUp(now, id)
 	}
-	// A partition is listed once for each of its demoted replicas.
-	isSame := func(a, b topicPartition) bool { return a.topic == b.topic && a.id == b.id }
-	for _, partition := range slices.CompactFunc(sortPartitions(affected), isSame) {
-		p := c.newPartitionChange(partition.topic, partition.id, partition.Partition)
-		leader, _ := p.electLeader()
-		// Other leaders would add the replica again with its next fetch.
-		keepsThemOut := leader != kafka.NoNode && c.image.Broker(leader).Supports(extension.DemotionFeature)
-		for _, id := range partition.ISR {
-			if keepsThemOut && id != leader && c.image.IsDemoted(id) && len(p.isr) > p.minISR {
-				p.isr = without(p.isr, id)
-			}
+	return c.isActive(id)
+}
+
+// replaceDemotedLeaders returns the records that elect other leaders in place of demoted brokers.
+func (c *Core) replaceDemotedLeaders() (records []metadata.Record) {
+	for _, p := range c.partitionsOf(roleLeader, c.image.DemotedNodes()...) {
+		if len(p.ISR) == 1 {
+			continue
 		}
-		if r := p.record(); r != nil {
+		if r := c.newPartitionChange(p.topic, p.id, p.Partition).record(); r != nil {
 			records = append(records, r)
 		}
 	}

@@ -13,20 +13,16 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/kafka/extension"
 	"moldau.dev/moldau/internal/kafka/extension/operations"
 )
 
-// withDemotableBrokers returns a cluster of three brokers of this version, and a topic "t" with the given assignments.
+// withDemotableBrokers returns a cluster of three brokers, and a topic "t" with the given assignments.
 func withDemotableBrokers(t *testing.T, configs string, assignments ...string) *harness {
 	t.Helper()
 	b := newHarness(t, "min.insync.replicas=2")
 	b.activate()
 	for id := int32(1); id <= 3; id++ {
-		b.register(id, 1, func(req *kmsg.BrokerRegistrationRequest) {
-			req.Features = append(req.Features,
-				kmsg.BrokerRegistrationRequestFeature{Name: extension.DemotionFeature, MaxSupportedVersion: 1})
-		})
+		b.register(id, 1, nil)
 		b.heartbeat(id, nil)
 	}
 	for i, replicas := range assignments {
@@ -42,7 +38,14 @@ func (b *harness) alterDemotion(id int32, cancel bool) Result {
 	return b.do(func() Result { return b.core.AlterDemotion(b.now, req) })
 }
 
+// diagnoseSick finds the nodes sick for confirmationTime.
 func (b *harness) diagnoseSick(cause operations.Cause, ids ...kafka.NodeID) {
+	b.diagnoseOnce(cause, ids...)
+	b.now = b.now.Add(confirmationTime)
+	b.diagnoseOnce(cause, ids...)
+}
+
+func (b *harness) diagnoseOnce(cause operations.Cause, ids ...kafka.NodeID) {
 	var d Diagnosis
 	for _, id := range ids {
 		d.Sick = append(d.Sick, Finding{Node: id, Cause: cause, Detail: "evidence"})
@@ -97,7 +100,7 @@ func (b *harness) expectDemoted(want ...kafka.NodeID) {
 	}
 }
 
-func TestDemotedBrokerKeepsOnlyWhatNeedsIt(t *testing.T) {
+func TestDemotedBrokerLeadsOnlyIfNoOtherCan(t *testing.T) {
 	b := withDemotableBrokers(t, "", "[1, 2, 3]", "[2, 1, 3]", "[1, 2, 3]", "[1, 2, 3]")
 	b.setISR(t, 2, "1", "2")
 	b.setISR(t, 3, "1")
@@ -105,24 +108,36 @@ func TestDemotedBrokerKeepsOnlyWhatNeedsIt(t *testing.T) {
 	if got := b.alterDemotion(1, false).Response; got != want {
 		t.Errorf("got %+v", got)
 	}
-	b.expectLeaders("2 [2 3], 2 [2 3], 2 [1 2], 1 [1]")
+	b.expectLeaders("2 [1 2 3], 2 [2 1 3], 2 [1 2], 1 [1]")
 
 	b.setISR(t, 2, "1", "2", "3")
 	b.setISR(t, 3, "1", "3")
 	b.runFor(10 * time.Minute)
-	b.expectLeaders("2 [2 3], 2 [2 3], 2 [2 3], 3 [1 3]")
+	b.expectLeaders("2 [1 2 3], 2 [2 1 3], 2 [1 2 3], 3 [1 3]")
 
 	b.kill(3)
-	b.expectLeaders("2 [2], 2 [2], 2 [2], 1 [1]")
+	b.expectLeaders("2 [1 2], 2 [2 1], 2 [1 2], 1 [1]")
 	if r := b.alterDemotion(9, false); !errors.Is(r.Err, kerr.BrokerIDNotRegistered) {
 		t.Errorf("an unknown node: got %v", r.Err)
 	}
 }
 
-func TestDemotedBrokerStaysInTheISRsOfApacheKafka(t *testing.T) {
-	b, _ := withPartition(t, "[1, 2, 3]", "")
-	b.alterDemotion(1, false)
-	b.expectLeaders("2 [1 2 3]")
+func TestManuallyDemotedBrokerReplacesASickLeader(t *testing.T) {
+	b := withDemotableBrokers(t, "", "[1, 2]")
+	b.alterDemotion(2, false)
+	b.diagnoseSick(operations.CauseDisk, 1)
+	b.expectLeaders("2 [1 2]")
+}
+
+func TestFirstReportOfACommonFaultDemotesNoNode(t *testing.T) {
+	b := withDemotableBrokers(t, "", "[1, 2, 3]")
+	for _, sick := range [][]kafka.NodeID{{1}, {1}, {1, 2, 3}, {1, 2, 3}, {3}, {3}, {}, {3}} {
+		b.diagnoseOnce(operations.CauseDisk, sick...)
+		b.now = b.now.Add(confirmationTime / 2)
+	}
+	b.now = b.now.Add(diagnosisLifetime)
+	b.diagnoseOnce(operations.CauseDisk, 3)
+	b.expectDemoted()
 }
 
 func TestDemotedBrokerGetsNoNewLeaderships(t *testing.T) {
@@ -146,7 +161,7 @@ func TestRecoveredBrokerReturnsGraduallyAndWaitsLongerAfterARelapse(t *testing.T
 	for _, wait := range []time.Duration{firstRecoveryTime, 2 * firstRecoveryTime, 4 * firstRecoveryTime} {
 		b.diagnoseSick(operations.CauseSlow, 1)
 		b.runFor(wait - time.Second)
-		b.diagnoseSick(operations.CauseSlow, 1)
+		b.diagnoseOnce(operations.CauseSlow, 1)
 		b.runFor(wait - time.Second)
 		b.expectDemoted(1)
 		b.runFor(time.Second)
@@ -215,7 +230,9 @@ func TestSettingEndsOnlyAutomaticDemotions(t *testing.T) {
 func TestNewlySickBrokerReleasesARecoveredOne(t *testing.T) {
 	b := withDemotableBrokers(t, "", "[1, 2, 3]")
 	b.diagnoseSick(operations.CauseSlow, 1)
-	b.runFor(2 * diagnosisLifetime)
+	b.diagnoseSick(operations.CauseReplication, 2)
+	b.expectDemoted(1)
+	b.runFor(diagnosisLifetime)
 	b.diagnoseSick(operations.CauseReplication, 2)
 	b.expectDemoted(2)
 	b.diagnoseSick(operations.CauseDisk, 2)
@@ -227,7 +244,7 @@ func TestNewlySickBrokerReleasesARecoveredOne(t *testing.T) {
 func TestBrokenLinkIsBypassed(t *testing.T) {
 	for isHealthy, want := range map[bool]string{
 		true:  "1 [1 3], 2 [1 2], 3 [3 1 2]",
-		false: "1 [1 3], 1 [1 2], 3 [3 1 2]",
+		false: "1 [1 3], 1 [1], 3 [3 1 2]",
 	} {
 		b := withDemotableBrokers(t, "", "[1, 2, 3]", "[1, 2, 3]", "[3, 1, 2]")
 		b.setISR(t, 1, "1", "2")
@@ -235,6 +252,21 @@ func TestBrokenLinkIsBypassed(t *testing.T) {
 		b.do(func() Result { return b.core.ApplyDiagnosis(b.now, Diagnosis{BrokenLinks: []BrokenLink{link}}) })
 		b.expectLeaders(want)
 	}
+}
+
+func TestLeadershipCrossesABrokenLinkOnlyOnce(t *testing.T) {
+	b := withDemotableBrokers(t, "", "[1, 2]")
+	bypass := func(leader, follower kafka.NodeID, want string) {
+		t.Helper()
+		link := BrokenLink{Leader: leader, Follower: follower, IsFollowerHealthy: true}
+		b.do(func() Result { return b.core.ApplyDiagnosis(b.now, Diagnosis{BrokenLinks: []BrokenLink{link}}) })
+		b.expectLeaders(want)
+	}
+	bypass(1, 2, "2 [1 2]")
+	b.runFor(brokenLinkMemory)
+	bypass(2, 1, "1 [1 2]")
+	b.runFor(brokenLinkMemory - time.Second)
+	bypass(1, 2, "1 [1]")
 }
 
 func TestDemotedBrokerIsNotFencedAtTheCostOfAnUncleanElection(t *testing.T) {
@@ -259,4 +291,45 @@ func TestCancellationResetsTheRelapses(t *testing.T) {
 	b.diagnoseSick(operations.CauseSlow, 1)
 	b.runFor(firstRecoveryTime)
 	b.expectDemoted()
+}
+
+func TestNodeThatWaitsForADemotedBrokerGetsAPendingAdmission(t *testing.T) {
+	b := withDemotableBrokers(t, "", "[1, 2, 3]")
+	ask := func(id int32, wantMayStop bool, want string) {
+		t.Helper()
+		d := b.do(func() Result {
+			return b.core.MayStop(b.now, operations.MayStopArgs{NodeID: id})
+		}).Response.(operations.StopDecision)
+		got := "none"
+		if a := b.image.StopAdmission(); a != nil {
+			got = fmt.Sprint(a.NodeID, " pending=", a.IsPending)
+		}
+		if d.MayStop != wantMayStop || got != want {
+			t.Errorf("node %d: got %+v and the admission %s, want %s", id, d, got, want)
+		}
+	}
+	b.diagnoseSick(operations.CauseSlow, 3)
+	b.setISR(t, 0, "1", "2")
+	ask(2, false, "none")
+	b.runFor(2 * diagnosisLifetime)
+	ask(2, false, "2 pending=true")
+	ask(1, false, "2 pending=true")
+	b.setISR(t, 0, "1", "2", "3")
+	ask(1, true, "1 pending=false")
+	b.setISR(t, 0, "1", "2")
+	ask(1, false, "1 pending=false")
+}
+
+func TestMinorityOfTheBrokersIsDemotedOneAfterAnother(t *testing.T) {
+	b := withDemotableBrokers(t, "", "[1, 2, 3]")
+	for id := int32(4); id <= 5; id++ {
+		b.register(id, 1, nil)
+		b.heartbeat(id, nil)
+	}
+	b.diagnoseSick(operations.CauseDisk, 1, 2)
+	b.expectDemoted()
+	for _, sick := range [][]kafka.NodeID{{1}, {1, 2}, {1, 2, 3}} {
+		b.diagnoseSick(operations.CauseDisk, sick...)
+	}
+	b.expectDemoted(1, 2)
 }

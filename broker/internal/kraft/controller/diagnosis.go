@@ -1,7 +1,9 @@
 package controller
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -14,6 +16,12 @@ import (
 const (
 	// diagnosisLifetime is how long a Diagnosis counts as current. Package liveness repeats it more often than that.
 	diagnosisLifetime = 2 * time.Second
+	// confirmationTime is how long a node must be sick before it is demoted. The nodes take their samples at different
+	// times, so the first report of a fault that affects all of them arrives alone.
+	confirmationTime = time.Second
+	// brokenLinkMemory is how long a link counts as broken after a diagnosis has named it. A link through which no
+	// partition is replicated any more has no symptoms.
+	brokenLinkMemory = time.Minute
 	// maxListedSymptoms limits DemotionStatus.Symptoms.
 	maxListedSymptoms = 20
 	// Symptoms that lead to no action are logged after firstSymptomWarning, and then once per symptomWarningInterval.
@@ -31,40 +39,48 @@ type Diagnosis struct {
 	Unexplained []string
 }
 
-// Finding names a sick node. Cause and Detail are as in operations.Demotion.
+// Finding names a sick node. The other fields are as in operations.Demotion.
 type Finding struct {
-	Node   kafka.NodeID
-	Cause  operations.Cause
-	Detail string
+	Node    kafka.NodeID
+	Cause   operations.Cause
+	Subject string
+	Detail  string
 }
 
 // BrokenLink names a follower that has stopped fetching from one leader.
 type BrokenLink struct {
 	Leader, Follower kafka.NodeID
-	// IsFollowerHealthy is true if the follower is known to run and to have no symptoms.
+	// IsFollowerHealthy is true if the follower is known to run, and nothing suggests that the leader cannot reach it.
 	IsFollowerHealthy bool
 	Detail            string
 }
 
-// ApplyDiagnosis demotes the sick nodes and bypasses the broken links. It only reports them if
-// moldau.demotion.auto.enable is false, or if so many nodes look sick that load or the network is the likely cause.
-// The Result has no response.
+// link is one direction of the replication between two brokers.
+type link struct{ leader, follower kafka.NodeID }
+
+// ApplyDiagnosis demotes the nodes that have been sick for confirmationTime, and bypasses the broken links. It only
+// reports them if moldau.demotion.auto.enable is false, or if so many nodes look sick that load or the network is the
+// likely cause. The Result has no response.
 func (c *Core) ApplyDiagnosis(now time.Time, d Diagnosis) Result {
-	var undemoted []Finding
+	s := &c.demotions
+	if now.Sub(s.diagnosedAt) >= diagnosisLifetime {
+		s.suspectedSince = nil
+	}
+	var suspects []Finding
 	var records []metadata.Record
 	for _, f := range d.Sick {
 		if current, isDemoted := c.image.Demotion(f.Node); isDemoted {
-			c.demotions.sickAt[f.Node] = now
+			s.sickAt[f.Node] = now
 			records = append(records, c.refineCause(current, f)...)
 		} else if c.isMember(f.Node) {
-			undemoted = append(undemoted, f)
+			suspects = append(suspects, f)
 		}
 	}
-	if obstacle := c.obstacleToAction(d); obstacle != "" {
+	if obstacle := c.obstacleToAction(len(d.Sick), len(suspects)); obstacle != "" {
+		s.suspectedSince = nil
 		var symptoms []string
-		for _, f := range undemoted {
-			symptoms = append(symptoms,
-				fmt.Sprintf("node %d is not demoted, because %s: %s", f.Node, obstacle, f.Detail))
+		for _, f := range suspects {
+			symptoms = append(symptoms, describeSpared(f, obstacle))
 		}
 		for _, l := range d.BrokenLinks {
 			symptoms = append(symptoms, l.Detail)
@@ -72,17 +88,33 @@ func (c *Core) ApplyDiagnosis(now time.Time, d Diagnosis) Result {
 		c.noteSymptoms(now, append(symptoms, d.Unexplained...))
 		return Result{Records: records}
 	}
-	c.noteSymptoms(now, d.Unexplained)
-	if len(undemoted) > 0 {
-		records = append(records, c.releaseRecoveredNodes(now)...)
-	}
-	for _, f := range undemoted {
+	var symptoms []string
+	suspectedSince := map[kafka.NodeID]time.Time{}
+	for _, f := range suspects {
+		suspectedSince[f.Node] = cmp.Or(s.suspectedSince[f.Node], now)
+		if now.Sub(suspectedSince[f.Node]) < confirmationTime {
+			symptoms = append(symptoms, f.Detail)
+			continue
+		}
+		room, obstacle := c.withRecords(records...).makeRoomForDemotion(now)
+		if obstacle != "" {
+			symptoms = append(symptoms, describeSpared(f, obstacle))
+			continue
+		}
+		records = append(records, room...)
 		records = append(records, c.withRecords(records...).demote(now, f)...)
 	}
+	s.suspectedSince = suspectedSince
+	c.noteSymptoms(now, append(symptoms, d.Unexplained...))
+	c.rememberBrokenLinks(now, d.BrokenLinks)
 	for _, l := range d.BrokenLinks {
 		records = append(records, c.withRecords(records...).bypass(l)...)
 	}
 	return Result{Records: records}
+}
+
+func describeSpared(f Finding, obstacle string) string {
+	return fmt.Sprintf("node %d is not demoted, because %s: %s", f.Node, obstacle, f.Detail)
 }
 
 // refineCause returns the record that names a hung disk as the cause of an automatic demotion, or nil. The other
@@ -93,6 +125,7 @@ func (c *Core) refineCause(current operations.Demotion, f Finding) []metadata.Re
 	}
 	c.log.Warn("A demoted node has a disk that hangs", "node", f.Node, "detail", f.Detail)
 	current.Cause = f.Cause
+	current.Subject = f.Subject
 	current.Detail = f.Detail
 	return []metadata.Record{metadata.DemotionRecord(current)}
 }
@@ -105,19 +138,23 @@ func (c *Core) demotesAutomatically() bool {
 	return c.options.Config.Broker.AutoDemotionEnable
 }
 
-// obstacleToAction returns why the controller must not act on a diagnosis, or "".
-func (c *Core) obstacleToAction(d Diagnosis) string {
-	switch brokers := c.image.NumBrokers(); {
+// obstacleToAction returns why the controller must not act on a diagnosis, or "". sick is the number of sick nodes,
+// and suspects is the number of those that are not demoted yet.
+func (c *Core) obstacleToAction(sick, suspects int) string {
+	switch {
 	case !c.demotesAutomatically():
 		return autoDemotionEnable + " is false"
-	case brokers < 2:
+	case c.image.NumBrokers() < 2:
 		return "no other broker could take over"
-	case len(d.Sick) > max(brokers/3, 1):
-		return fmt.Sprintf("%d nodes have symptoms at once", len(d.Sick))
+	case suspects > max(c.image.NumBrokers()/3, 1), sick > c.maxDemotions():
+		return fmt.Sprintf("%d nodes have symptoms at once", sick)
 	default:
 		return ""
 	}
 }
+
+// maxDemotions limits the automatic demotions to a minority of the brokers.
+func (c *Core) maxDemotions() int { return max((c.image.NumBrokers()-1)/2, 1) }
 
 func (c *Core) noteSymptoms(now time.Time, symptoms []string) {
 	s := &c.demotions
@@ -134,31 +171,50 @@ func (c *Core) noteSymptoms(now time.Time, symptoms []string) {
 	}
 }
 
-// releaseRecoveredNodes ends the automatic demotions of the nodes that have no symptoms now. Otherwise such a node
-// would stay out of an ISR in which it could replace a node that is sick now.
-func (c *Core) releaseRecoveredNodes(now time.Time) (records []metadata.Record) {
-	for _, id := range c.image.DemotedNodes() {
+// makeRoomForDemotion keeps the automatic demotions of running nodes within maxDemotions. If there is no room for
+// another one, it returns the records that end the demotion of the node that has had no symptoms for the longest time.
+// If all of them have symptoms, it returns that as an obstacle.
+func (c *Core) makeRoomForDemotion(now time.Time) (_ []metadata.Record, obstacle string) {
+	demoted := filter(c.image.DemotedNodes(), func(id kafka.NodeID) bool {
 		d, _ := c.image.Demotion(id)
-		sickAt, isKnown := c.demotions.sickAt[id]
-		if d.Cause != operations.CauseManual && isKnown && now.Sub(sickAt) > diagnosisLifetime {
-			records = append(records, c.endDemotion(now, id, "it has no symptoms, and another node has")...)
-		}
+		return d.Cause != operations.CauseManual && c.isUp(now, id)
+	})
+	if len(demoted) < c.maxDemotions() {
+		return nil, ""
 	}
-	return records
+	sickAt := func(id kafka.NodeID) time.Time { return cmp.Or(c.demotions.sickAt[id], now) }
+	best := slices.MinFunc(demoted, func(a, b kafka.NodeID) int { return sickAt(a).Compare(sickAt(b)) })
+	if c.hasSymptoms(now, best) {
+		return nil, "too many nodes are demoted already"
+	}
+	return c.endDemotion(now, best, "it has no symptoms, and another node has"), ""
 }
 
-// bypass returns the records that let partitions commit without a broken link. The follower leaves each ISR that keeps
-// its minimum. Of the other partitions it becomes the leader, because replication may work in that direction.
+func (c *Core) rememberBrokenLinks(now time.Time, links []BrokenLink) {
+	brokenAt := c.demotions.brokenAt
+	maps.DeleteFunc(brokenAt, func(_ link, at time.Time) bool { return now.Sub(at) >= brokenLinkMemory })
+	for _, l := range links {
+		brokenAt[link{l.Leader, l.Follower}] = now
+	}
+}
+
+// bypass returns the records that let partitions commit without a broken link. The follower leaves the ISRs.
+//
+// If an ISR would fall below its minimum, the follower becomes the leader instead, because replication may work in that
+// direction. That is not tried if the other direction is broken too. The leadership would change back and forth, each
+// change would lose records with acks=1, and no demoted replica could take the follower's place.
 func (c *Core) bypass(l BrokenLink) (records []metadata.Record) {
+	_, isReverseBroken := c.demotions.brokenAt[link{leader: l.Follower, follower: l.Leader}]
+	mayLead := l.IsFollowerHealthy && !isReverseBroken && !c.image.IsDemoted(l.Follower)
 	for _, partition := range c.partitionsOf(roleLeader, l.Leader) {
 		if !slices.Contains(partition.ISR, l.Follower) {
 			continue
 		}
 		p := c.newPartitionChange(partition.topic, partition.id, partition.Partition)
-		if len(p.isr) > p.minISR {
-			p.isr = without(p.isr, l.Follower)
-		} else if l.IsFollowerHealthy {
+		if mayLead && len(p.isr) <= min(c.configuredMinISR(p.topic), len(p.replicas)) {
 			p.successor = l.Follower
+		} else {
+			p.isr = without(p.isr, l.Follower)
 		}
 		if r := p.record(); r != nil {
 			records = append(records, r)

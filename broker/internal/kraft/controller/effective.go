@@ -42,15 +42,20 @@ func (c *Core) staticMinInSyncReplicas() int {
 	return c.options.Config.Broker.TopicDefaults.MinInSyncReplicas
 }
 
+// configuredMinISR returns min.insync.replicas of a topic.
+func (c *Core) configuredMinISR(topic string) int {
+	if value, ok := c.dynamicTopicConfig(topic, minInSyncReplicas); ok {
+		if n, err := strconv.Atoi(value); err == nil {
+			return n
+		}
+	}
+	return c.staticMinInSyncReplicas()
+}
+
 // effectiveMinISR returns how many replicas of the topic must be in sync for records to be committed. It is at most the
 // topic's replication factor.
 func (c *Core) effectiveMinISR(topic *metadata.Topic) int {
-	minISR := c.staticMinInSyncReplicas()
-	if value, ok := c.dynamicTopicConfig(topic.Name, minInSyncReplicas); ok {
-		if n, err := strconv.Atoi(value); err == nil {
-			minISR = n
-		}
-	}
+	minISR := c.configuredMinISR(topic.Name)
 	if first := topic.Partition(0); first != nil {
 		minISR = min(minISR, len(first.Replicas)-first.SpareReplicas())
 	}

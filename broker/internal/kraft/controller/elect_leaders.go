@@ -98,6 +98,9 @@ func (c *Core) electLeader(name string, id int32, electionType int8) (metadata.R
 			return nil, kafka.Errorf(failed, "Broker %d cannot open its log, which may have records. If its disk has "+
 				"failed, repair the disk or remove it from log.dirs, and restart the broker.", id)
 		}
+		if preferred := partition.Replicas[0]; electionType != electionUnclean && c.image.IsDemoted(preferred) {
+			return nil, kafka.Errorf(failed, "The preferred leader, broker %d, is demoted.", preferred)
+		}
 		return nil, withDefaultMessage(failed)
 	}
 	return record, nil

@@ -21,6 +21,9 @@ import (
 //
 // The admission ends when the node has restarted and caught up, or after admissionTimeout. A node that is still down at
 // that time is in no ISR and is not a responsive voter, so the other two conditions take over.
+//
+// The leaders keep a demoted broker out of the ISRs, so a node could wait for it forever. If nothing else is in the
+// way, the node gets a pending admission. The leaders then add the demoted broker, and a later request succeeds.
 
 const (
 	// admissionTimeout is how long an admitted node that has not come back keeps other nodes from stopping. It is
@@ -91,21 +94,32 @@ func (c *Core) MayStop(now time.Time, args operations.MayStopArgs) Result {
 		d.Notes = append(d.Notes, fmt.Sprintf("node %d is not a voter and has no replicas", id))
 		return Result{Response: d}
 	}
-	if a := c.image.StopAdmission(); a != nil && a.NodeID != id && !c.hasEnded(now, a) {
-		d.Obstacles = append(d.Obstacles, c.describeAdmission(a))
+	other := c.image.StopAdmission()
+	isAdmitted := other != nil && other.NodeID == id && !other.IsPending // The node may already be stopping.
+	if other != nil && (other.NodeID == id || c.hasEnded(now, other)) {
+		other = nil
 	}
-	c.checkPartitionsWithout(id, &d)
+	if other != nil && !other.IsPending {
+		d.Obstacles = append(d.Obstacles, c.describeAdmission(other))
+	}
+	needsOnlyDemoted := c.checkPartitionsWithout(now, id, &d)
 	if isVoter {
 		c.checkQuorumWithout(now, id, &d)
 	}
 	d.MayStop = len(d.Obstacles) == 0
-	if !d.MayStop || args.DryRun {
+	admission := &metadata.StopAdmission{NodeID: id, Incarnation: c.incarnationOf(id), Terminating: args.Terminating}
+	switch {
+	case args.DryRun:
+		return Result{Response: d}
+	case d.MayStop:
+		c.log.Info("Admitting a node to stop", "node", id)
+	case needsOnlyDemoted && len(d.Obstacles) == 1 && other == nil && !isAdmitted:
+		admission.IsPending = true
+	default:
 		return Result{Response: d}
 	}
 	// Write the record even for a renewal. Its commit proves that this controller was still active when it decided.
-	c.log.Info("Admitting a node to stop", "node", id)
 	c.stops.admissionExpiry = now.Add(admissionTimeout)
-	admission := &metadata.StopAdmission{NodeID: id, Incarnation: c.incarnationOf(id), Terminating: args.Terminating}
 	return Result{Records: []metadata.Record{metadata.StopAdmissionRecord(admission)}, Response: d}
 }
 
@@ -197,11 +211,16 @@ func (c *Core) isVoterCaughtUp(now time.Time, id kafka.NodeID) bool {
 		now.Sub(c.stops.caughtUp[id]) < c.options.Config.Broker.ControllerQuorumElectionTimeout
 }
 
-// checkPartitionsWithout adds an obstacle to d if a partition needs the broker in its ISR.
+// checkPartitionsWithout adds an obstacle to d if a partition needs the broker in its ISR. It reports whether demoted
+// brokers without symptoms could remove that obstacle by joining the ISRs.
 //
 // A partition must keep its minimum ISR. If it has too few replicas for that even when all of them are in sync, it must
 // only keep one in-sync replica. If it has no other replica, waiting cannot help.
-func (c *Core) checkPartitionsWithout(id kafka.NodeID, d *operations.StopDecision) {
+func (c *Core) checkPartitionsWithout(now time.Time, id kafka.NodeID, d *operations.StopDecision) (needsDemoted bool) {
+	canJoin := filter(c.image.DemotedNodes(), func(id kafka.NodeID) bool {
+		return c.isActive(id) && !c.hasSymptoms(now, id)
+	})
+	needsOthers := false
 	var blocking, neverSafe []string
 	var awaited []kafka.NodeID
 	for _, p := range c.partitionsOf(roleReplica, id) {
@@ -225,20 +244,30 @@ func (c *Core) checkPartitionsWithout(id kafka.NodeID, d *operations.StopDecisio
 		switch inSync := len(isr); {
 		case inSync < required:
 			blocking = append(blocking, partitionName(p.topic.Name, p.id))
-			awaited = union(awaited, without(others, p.ISR...))
+			outside := without(others, p.ISR...)
+			awaited = union(awaited, outside)
+			joining := len(outside) - len(without(outside, canJoin...))
+			needsOthers = needsOthers || inSync+joining < required
 		case inSync < minISR && !isAdding:
 			neverSafe = append(neverSafe, partitionName(p.topic.Name, p.id))
 		}
 	}
 	if len(blocking) > 0 {
 		sorts.Sort(awaited)
-		d.Obstacles = append(d.Obstacles, fmt.Sprintf("%s would have too few in-sync replicas (not in sync: %s)",
-			describePartitionList(blocking), describeNodeList("broker", awaited)))
+		why := "not in sync: " + describeNodeList("broker", awaited)
+		if demoted := filter(awaited, c.image.IsDemoted); len(demoted) > 0 && needsOthers {
+			why += "; demoted: " + describeNodeList("broker", demoted)
+		} else if len(demoted) > 0 {
+			why += "; a demoted broker joins the ISRs while a node is waiting to stop"
+		}
+		d.Obstacles = append(d.Obstacles, fmt.Sprintf("%s would have too few in-sync replicas (%s)",
+			describePartitionList(blocking), why))
 	}
 	if len(neverSafe) > 0 {
 		d.Notes = append(d.Notes, fmt.Sprintf("%s will reject writes with acks=all while the node is down, "+
 			"because the replication factor is not above min.insync.replicas", describePartitionList(neverSafe)))
 	}
+	return len(blocking) > 0 && !needsOthers
 }
 
 // checkQuorumWithout adds an obstacle to d unless the other voters that are caught up form a majority.

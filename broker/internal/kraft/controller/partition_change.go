@@ -252,20 +252,19 @@ func (p *partitionChange) electLeader() (leader kafka.NodeID, unclean bool) {
 	return leader, leader != kafka.NoNode
 }
 
-// firstEligible returns the first eligible candidate, or kafka.NoNode. It returns a demoted broker only if all eligible
-// candidates are demoted.
+// firstEligible returns the first eligible candidate, or kafka.NoNode. It skips a demoted broker if another eligible
+// candidate is preferred to it.
 func (p *partitionChange) firstEligible(candidates []kafka.NodeID) kafka.NodeID {
-	demoted := kafka.NoNode
+	best := kafka.NoNode
 	for _, id := range candidates {
-		switch {
-		case !p.isEligible(id):
-		case !p.core.image.IsDemoted(id):
-			return id
-		case demoted == kafka.NoNode, id == p.partition.Leader:
-			demoted = id
+		if p.isEligible(id) && (best == kafka.NoNode || p.core.image.Prefers(id, best)) {
+			best = id
+		}
+		if best != kafka.NoNode && !p.core.image.IsDemoted(best) {
+			break
 		}
 	}
-	return demoted
+	return best
 }
 
 // isEligible reports whether the replica has all committed records and may lead.

@@ -530,7 +530,7 @@ func (l *Lifecycle) heartbeat(ctx context.Context) (*kmsg.BrokerHeartbeatRespons
 	// offset that includes its decommission.
 	leaving := l.o.isDecommissioning(l.o.Metadata.Image())
 	l.mu.Lock()
-	req.WantFence = !l.ready || l.HasStaleMetadata() || l.MissesDemotion()
+	req.WantFence = !l.ready || l.RefusesClients()
 	req.WantShutdown = l.shuttingDown
 	for _, dir := range l.offline {
 		req.OfflineLogDirs = append(req.OfflineLogDirs, dir)

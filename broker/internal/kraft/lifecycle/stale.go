@@ -20,6 +20,9 @@ import (
 // again. A Kafka broker exits.
 func (l *Lifecycle) HasStaleMetadata() bool { return l.stale.Load() }
 
+// RefusesClients reports whether HasStaleMetadata or MissesDemotion is true.
+func (l *Lifecycle) RefusesClients() bool { return l.HasStaleMetadata() || l.MissesDemotion() }
+
 // demotionGrace is how long a demoted broker may take to apply the metadata that shows its demotion. It is longer
 // than the time by which the leaders can notice a hung data disk before the broker itself does.
 const demotionGrace = 1500 * time.Millisecond

@@ -16,18 +16,16 @@ const (
 	// minWitnesses is the number of other brokers that must be involved before a broker is at fault. With one, the
 	// fault could be the witness's own, or that of the link between them.
 	minWitnesses = 2
-	// soleObserverTime is how long replication must have stopped if only the suspect itself reports that. The nodes
-	// take their samples at different times, so the first report of a fault that affects all of them arrives alone.
-	soleObserverTime = stallTime + 2*sampleInterval
 	// brokenLinkTime is how long replication must have stopped before a single link is bypassed. It is longer than
 	// stallTime, so that a sick broker's other symptoms arrive first.
-	brokenLinkTime = 5 * time.Second
-	// A broker is busy if it uses at least minBusyCPUs, and busyFactor times as many CPUs as each broker with which it
-	// shares a symptom. The same holds for minBusyTraffic, in bytes per second, because clients can also saturate a
-	// network or a disk.
+	brokenLinkTime = 4 * time.Second
+	// A broker is busy if one kind of its load is at least busyFactor times that of each of its witnesses, and reaches
+	// a minimum. The minima are in CPUs, in bytes per second of client traffic or disk writes, and in syncs per
+	// second.
+	busyFactor     = 2
 	minBusyCPUs    = 0.25
 	minBusyTraffic = 5 << 20
-	busyFactor     = 2
+	minBusySyncs   = 5
 )
 
 // Report is what a node currently knows about itself and its peers.
@@ -37,10 +35,20 @@ type Report struct {
 	CPUs float64 `json:"cpus"`
 	// Traffic is the mean number of bytes per second that clients have produced and fetched in that time.
 	Traffic float64 `json:"traffic,omitempty"`
+	// Written is the mean number of bytes per second that it has written to its disks in that time.
+	Written float64 `json:"written,omitempty"`
+	// Syncs is the mean number of syncs per second in that time.
+	Syncs float64 `json:"syncs,omitempty"`
+	// WriteTime is the duration of its slowest write in that time, or 0 if there was none.
+	WriteTime time.Duration `json:"writeTime,omitempty"`
+	// AppendTime is the longest time that it has needed, as a follower, from a response to its next request.
+	AppendTime time.Duration `json:"appendTime,omitempty"`
 	// Delay is the mean time by which its timers were late in the last seconds.
 	Delay time.Duration `json:"delay,omitempty"`
 	// ReachesStore is true if the object store has responded in the last seconds, and has not failed recently.
 	ReachesStore bool `json:"reachesStore,omitempty"`
+	// WritesToStore is the same for writes.
+	WritesToStore bool `json:"writesToStore,omitempty"`
 	// SilentListeners names the listeners that are ready to accept connections, but have had no traffic recently.
 	SilentListeners []string `json:"silentListeners,omitempty"`
 }
@@ -82,18 +90,26 @@ func diagnose(reports map[kafka.NodeID]*Report, nodes nodeStates) controller.Dia
 		for _, s := range reports[observer].Symptoms {
 			isMeasurable := s.isOwn() == (s.Node == observer)
 			concernsActiveBrokers := nodes.isActive(s.Node) && nodes.isActive(observer)
-			isRelevant := s.Cause == operations.CauseDisk || concernsActiveBrokers
-			if isMeasurable && isRelevant {
+			concernsDisk := s.Cause == operations.CauseDisk || s.Cause == operations.CauseSlowDisk
+			if isMeasurable && (concernsDisk || concernsActiveBrokers) {
 				d.open = append(d.open, observation{s, observer})
 			}
 		}
 	}
 	d.findHungDisks()
-	d.findOutliers(operations.CauseCPU, func(s Symptom, peer *Report) bool { return slowFactor*peer.Delay <= s.Delay })
+	d.findOutliers(operations.CauseCPU, func(s Symptom, peer *Report) bool {
+		return slowFactor*peer.Delay <= s.Latency
+	})
+	d.findOutliers(operations.CauseSlowDisk, func(s Symptom, peer *Report) bool {
+		return peer.WriteTime > 0 && slowFactor*peer.WriteTime <= s.Latency
+	})
 	d.findUnreachableListeners()
+	d.excuseAppends()
 	d.findStoppedReplication()
 	d.findSlowFollowers()
-	d.findOutliers(operations.CauseStore, func(_ Symptom, peer *Report) bool { return peer.ReachesStore })
+	d.findOutliers(operations.CauseStore, func(s Symptom, peer *Report) bool {
+		return peer.ReachesStore && (s.Subject != storeWrites || peer.WritesToStore)
+	})
 	for _, o := range d.open {
 		if !nodes.isDemoted(o.Node) && !nodes.isDemoted(o.observer) {
 			d.result.Unexplained = append(d.result.Unexplained, o.String())
@@ -116,8 +132,9 @@ func (d *diagnoser) blame(id kafka.NodeID, evidence []observation) {
 	if more := len(evidence) - len(details); more > 0 {
 		details = append(details, fmt.Sprintf("and %d more", more))
 	}
-	d.result.Sick = append(d.result.Sick,
-		controller.Finding{Node: id, Cause: evidence[0].Cause, Detail: strings.Join(details, "; ")})
+	d.result.Sick = append(d.result.Sick, controller.Finding{
+		Node: id, Cause: evidence[0].Cause, Subject: evidence[0].Subject, Detail: strings.Join(details, "; "),
+	})
 	d.open = slices.DeleteFunc(d.open, func(o observation) bool { return o.involves(id) })
 }
 
@@ -129,16 +146,19 @@ func (d *diagnoser) findHungDisks() {
 	}
 }
 
-// findOutliers blames each broker with an own symptom of a cause, if several other brokers are clearly free of it.
+// findOutliers blames each node that reports a symptom of its own, if several other brokers are clearly free of it.
 func (d *diagnoser) findOutliers(cause operations.Cause, isFree func(_ Symptom, peer *Report) bool) {
 	for _, o := range d.matching(cause, func(observation) bool { return true }) {
-		witnesses := 0
+		var witnesses []kafka.NodeID
 		for id, peer := range d.reports {
 			if id != o.Node && d.nodes.isActive(id) && isFree(o.Symptom, peer) {
-				witnesses++
+				witnesses = append(witnesses, id)
 			}
 		}
-		if witnesses >= minWitnesses && slices.Contains(d.open, o) {
+		switch {
+		case len(witnesses) < minWitnesses || !slices.Contains(d.open, o):
+		case cause == operations.CauseSlowDisk && d.excuseAsBusy(o.Node, witnesses):
+		default:
 			d.blame(o.Node, []observation{o})
 		}
 	}
@@ -157,6 +177,27 @@ func (d *diagnoser) findUnreachableListeners() {
 			}
 		}
 	}
+}
+
+// excuseAppends closes the observations of followers that spend the time on their own appends. Clients decide how much
+// work these are, with the number and size of the batches, and with settings such as flush.messages and segment.ms. If
+// the disk or the CPU is at fault instead, the follower reports that itself.
+func (d *diagnoser) excuseAppends() {
+	d.open = slices.DeleteFunc(d.open, func(o observation) bool {
+		waited := o.Latency
+		if o.Cause == operations.CauseReplication {
+			waited = o.Age
+		} else if o.Cause != operations.CauseSlow {
+			return false
+		}
+		own := d.reports[o.Node]
+		if own == nil || 2*own.AppendTime < waited {
+			return false
+		}
+		d.result.Unexplained = append(d.result.Unexplained, fmt.Sprintf(
+			"%v; it is not demoted, because it is busy appending for %v", o, own.AppendTime.Round(time.Millisecond)))
+		return true
+	})
 }
 
 // findStoppedReplication blames the broker that has the most broken links, in either direction, as long as there is one
@@ -179,12 +220,8 @@ func (d *diagnoser) findStoppedReplication() {
 			return // The evidence fits another broker just as well.
 		}
 		evidence := slices.DeleteFunc(links, func(o observation) bool { return !o.involves(worst) })
-		isConfirmed := func(o observation) bool { return o.observer != worst || o.Age >= soleObserverTime }
-		if !slices.ContainsFunc(evidence, isConfirmed) {
-			return
-		}
 		isShort := func(o observation) bool { return o.Age < longStallTime }
-		if slices.ContainsFunc(evidence, isShort) && d.excuseAsBusy(worst, evidence) {
+		if slices.ContainsFunc(evidence, isShort) && d.excuseAsBusy(worst, peers) {
 			return
 		}
 		d.blame(worst, evidence)
@@ -196,8 +233,11 @@ func (d *diagnoser) addBrokenLinks(links []observation) {
 		if o.Age < brokenLinkTime {
 			continue
 		}
+		failedDials := d.matching(operations.CauseListener,
+			func(dial observation) bool { return dial.observer == o.observer && dial.Node == o.Node })
+		isHealthy := d.reports[o.Node] != nil && len(failedDials) == 0
 		d.result.BrokenLinks = append(d.result.BrokenLinks, controller.BrokenLink{
-			Leader: o.observer, Follower: o.Node, IsFollowerHealthy: d.reports[o.Node] != nil, Detail: o.String(),
+			Leader: o.observer, Follower: o.Node, IsFollowerHealthy: isHealthy, Detail: o.String(),
 		})
 		d.open = slices.DeleteFunc(d.open, func(other observation) bool { return other == o })
 	}
@@ -209,8 +249,9 @@ func (d *diagnoser) findSlowFollowers() {
 	for _, id := range d.suspects() {
 		evidence := d.matching(operations.CauseSlow, func(o observation) bool { return o.Node == id })
 		isConclusive := func(o observation) bool { return o.Age >= longStallTime || d.nodes.isDemoted(id) }
-		isSlow := len(peersOf(id, evidence)) >= minWitnesses || slices.ContainsFunc(evidence, isConclusive)
-		if isSlow && !d.excuseAsBusy(id, evidence) {
+		leaders := peersOf(id, evidence)
+		isSlow := len(leaders) >= minWitnesses || slices.ContainsFunc(evidence, isConclusive)
+		if isSlow && !d.excuseAsBusy(id, leaders) {
 			d.blame(id, evidence)
 		}
 	}
@@ -238,15 +279,17 @@ func peersOf(id kafka.NodeID, observations []observation) (peers []kafka.NodeID)
 	return slices.Compact(peers)
 }
 
-// excuseAsBusy reports whether a broker works much harder than its peers in the observations, and then says so in the
-// result. Its clients are the likely cause, and they would overload its successors too.
-func (d *diagnoser) excuseAsBusy(id kafka.NodeID, observations []observation) bool {
+// excuseAsBusy reports whether a broker works much harder than the given peers, and then says so in the result.
+// Its load is the likely cause, and would overload its successors too.
+func (d *diagnoser) excuseAsBusy(id kafka.NodeID, peers []kafka.NodeID) bool {
 	own := d.reports[id]
 	var most Report
-	for _, peer := range peersOf(id, observations) {
+	for _, peer := range peers {
 		if r := d.reports[peer]; r != nil {
 			most.CPUs = max(most.CPUs, r.CPUs)
 			most.Traffic = max(most.Traffic, r.Traffic)
+			most.Written = max(most.Written, r.Written)
+			most.Syncs = max(most.Syncs, r.Syncs)
 		}
 	}
 	var load string
@@ -256,6 +299,10 @@ func (d *diagnoser) excuseAsBusy(id kafka.NodeID, observations []observation) bo
 	case own.Traffic >= max(minBusyTraffic, busyFactor*most.Traffic):
 		load = fmt.Sprintf("its clients transfer %.1f MB/s, and those of its peers at most %.1f",
 			own.Traffic/1e6, most.Traffic/1e6)
+	case own.Written >= max(minBusyTraffic, busyFactor*most.Written):
+		load = fmt.Sprintf("it writes %.1f MB/s, and its peers at most %.1f", own.Written/1e6, most.Written/1e6)
+	case own.Syncs >= max(minBusySyncs, busyFactor*most.Syncs):
+		load = fmt.Sprintf("it syncs %.0f times per second, and its peers at most %.0f times", own.Syncs, most.Syncs)
 	default:
 		return false
 	}

@@ -22,7 +22,8 @@ func (e *evidence) isDemoted(id kafka.NodeID) bool { return id == e.demoted }
 func (e *evidence) see(observer kafka.NodeID, cause operations.Cause, age time.Duration, nodes ...kafka.NodeID) {
 	for _, id := range nodes {
 		r := e.reports[observer]
-		r.Symptoms = append(r.Symptoms, Symptom{Cause: cause, Node: id, Subject: "CLIENT", Age: age})
+		s := Symptom{Cause: cause, Node: id, Subject: "CLIENT", Age: age, Latency: minSlowLatency}
+		r.Symptoms = append(r.Symptoms, s)
 	}
 }
 
@@ -34,6 +35,14 @@ func (e *evidence) stall(leader kafka.NodeID, followers ...kafka.NodeID) {
 func (e *evidence) seenByTwo(cause operations.Cause) {
 	e.see(1, cause, stallTime, 3)
 	e.see(2, cause, stallTime, 3)
+}
+
+// slowDisk makes a write take a second on node 3, and the given time on the other nodes.
+func (e *evidence) slowDisk(others time.Duration) {
+	for _, r := range e.reports {
+		r.WriteTime = others
+	}
+	e.reports[3].Symptoms = []Symptom{{Cause: operations.CauseSlowDisk, Node: 3, Latency: time.Second}}
 }
 
 func (e *evidence) summary() string {
@@ -74,9 +83,6 @@ func TestDiagnosis(t *testing.T) {
 		{"a node cannot speak for another one's disk", "", func(e *evidence) { e.see(1, disk, stallTime, 3) }},
 		{"two leaders lose one follower", "3 replication", func(e *evidence) { e.seenByTwo(stalled) }},
 		{"one leader loses two followers", "3 replication", func(e *evidence) { e.stall(3, 1, 2) }},
-		{"the first report of a broken network", "2 unexplained", func(e *evidence) {
-			e.see(3, stalled, soleObserverTime-sampleInterval, 1, 2)
-		}},
 		{"both directions", "3 replication", func(e *evidence) {
 			e.seenByTwo(stalled)
 			e.stall(3, 1, 2)
@@ -89,6 +95,10 @@ func TestDiagnosis(t *testing.T) {
 		{"one link in both directions", "link 1-2 healthy=true, link 2-1 healthy=true", func(e *evidence) {
 			e.stall(1, 2)
 			e.stall(2, 1)
+		}},
+		{"the leader cannot reach the follower either", "link 1-2 healthy=false, 1 unexplained", func(e *evidence) {
+			e.stall(1, 2)
+			e.see(1, listener, stallTime, 2)
 		}},
 		{"all links between three", "3 unexplained", func(e *evidence) {
 			e.stall(1, 2, 3)
@@ -146,19 +156,60 @@ func TestDiagnosis(t *testing.T) {
 			e.see(1, slow, slowTime, 3)
 		}},
 		{"a starved broker", "3 cpu", func(e *evidence) {
-			e.reports[3].Symptoms = []Symptom{{Cause: operations.CauseCPU, Node: 3, Delay: time.Second}}
+			e.reports[3].Symptoms = []Symptom{{Cause: operations.CauseCPU, Node: 3, Latency: time.Second}}
 			e.seenByTwo(slow)
 		}},
 		{"a starved broker on a crowded machine", "1 unexplained", func(e *evidence) {
-			e.reports[3].Symptoms = []Symptom{{Cause: operations.CauseCPU, Node: 3, Delay: time.Second}}
+			e.reports[3].Symptoms = []Symptom{{Cause: operations.CauseCPU, Node: 3, Latency: time.Second}}
 			for _, id := range []kafka.NodeID{1, 2, 4} {
 				e.reports[id].Delay = time.Second / 5
 			}
+		}},
+		{"a slow disk explains the slow replication", "3 slow-disk", func(e *evidence) {
+			e.slowDisk(time.Millisecond)
+			e.seenByTwo(slow)
+		}},
+		{"the slow disk of a controller", "3 slow-disk", func(e *evidence) {
+			e.fenced = 3
+			e.slowDisk(time.Millisecond)
+		}},
+		{"all disks are slow", "1 unexplained", func(e *evidence) { e.slowDisk(time.Second / 5) }},
+		{"the other disks are idle", "1 unexplained", func(e *evidence) { e.slowDisk(0) }},
+		{"a slow disk that gets most writes", "2 unexplained", func(e *evidence) {
+			e.slowDisk(time.Millisecond)
+			e.reports[3].Written = minBusyTraffic
+		}},
+		{"a slow disk that gets most syncs", "2 unexplained", func(e *evidence) {
+			e.slowDisk(time.Millisecond)
+			e.reports[3].Syncs = minBusySyncs
+		}},
+		{"a slow follower with much to append", "2 unexplained", func(e *evidence) {
+			e.reports[3].AppendTime = minSlowLatency / 2
+			e.seenByTwo(slow)
+		}},
+		{"a stalled follower that is still appending", "2 unexplained", func(e *evidence) {
+			e.reports[3].AppendTime = brokenLinkTime / 2
+			e.stall(1, 3)
+			e.stall(2, 3)
+		}},
+		{"a short append explains no stall", "3 replication", func(e *evidence) {
+			e.reports[3].AppendTime = stallTime / 3
+			e.seenByTwo(stalled)
+		}},
+		{"a slow follower that gets most writes", "3 unexplained", func(e *evidence) {
+			e.reports[3].Written = minBusyTraffic
+			e.seenByTwo(slow)
 		}},
 		{"one broker loses the store", "3 store", func(e *evidence) {
 			e.see(3, operations.CauseStore, lostStoreTime, 3)
 			e.reports[4].ReachesStore = true
 			e.reports[5].ReachesStore = true
+		}},
+		{"the store may refuse all writes", "1 unexplained", func(e *evidence) {
+			e.reports[3].Symptoms = []Symptom{{Cause: operations.CauseStore, Node: 3, Subject: storeWrites}}
+			e.reports[4].ReachesStore = true
+			e.reports[5].ReachesStore = true
+			e.reports[5].WritesToStore = true
 		}},
 		{"the store may be down", "1 unexplained", func(e *evidence) {
 			e.see(3, operations.CauseStore, lostStoreTime, 3)

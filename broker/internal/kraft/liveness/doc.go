@@ -20,7 +20,7 @@
 // # Sick nodes
 //
 // A node can respond to every probe and still be unable to do its work. The package therefore also measures that work
-// (ADR 30). A symptom is one such measurement: a disk operation that does not finish, a follower that has stopped
+// (ADR 30). A symptom is one such measurement: a disk that hangs or has become slow, a follower that has stopped
 // fetching or has become slow, a process that gets no CPU, or a listener or object store that can no longer be reached.
 //
 //   - Sampler measures the symptoms that one node can see, twice per second.

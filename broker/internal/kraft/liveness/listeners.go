@@ -1,7 +1,9 @@
 package liveness
 
 import (
+	"cmp"
 	"context"
+	"maps"
 	"net"
 	"slices"
 	"sync"
@@ -25,8 +27,9 @@ const (
 )
 
 var (
-	// keepAlive makes the kernel end a connection 3 s after the listener's last sign of life.
-	keepAlive = net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second, Count: 2}
+	// keepAlive makes the kernel end a connection 2 s after the listener's last response. A lost probe
+	// therefore causes a new connection, and no symptom.
+	keepAlive = net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second, Count: 1}
 	// quietBackoff applies to a listener that has never been reachable, or that closes its connections at once.
 	quietBackoff = backoff.Policy{Min: redialPause, Max: time.Minute}
 )
@@ -45,7 +48,9 @@ type listenerWatch struct {
 
 	mu      sync.Mutex // Guards the fields below.
 	cancels map[endpoint]context.CancelFunc
-	// failingSince holds the start of the first failed attempt, for the endpoints that were reachable before.
+	// reached holds the endpoints that were reachable before. It outlasts a restart of their brokers.
+	reached map[endpoint]bool
+	// failingSince holds the start of the first failed attempt, for the endpoints in reached.
 	failingSince map[endpoint]time.Time
 }
 
@@ -69,21 +74,34 @@ func neighbors(self kafka.NodeID, image *metadata.Image) []*metadata.Broker {
 	return others[:minWitnesses]
 }
 
-// watchedEndpoints returns the listeners of the neighbors of self. Each broker therefore has minWitnesses witnesses,
-// whatever the size of the cluster.
-func watchedEndpoints(self kafka.NodeID, image *metadata.Image) (endpoints []endpoint) {
-	for _, b := range neighbors(self, image) {
-		for _, e := range b.Endpoints {
-			endpoints = append(endpoints, endpoint{b.ID, e.Name, kafka.HostPort(e.Host, e.Port)})
-		}
+func endpointsOf(b *metadata.Broker) (endpoints []endpoint) {
+	if b == nil {
+		return nil
+	}
+	for _, e := range b.Endpoints {
+		endpoints = append(endpoints, endpoint{b.ID, e.Name, kafka.HostPort(e.Host, e.Port)})
 	}
 	return endpoints
 }
 
-// follow sets the endpoints to watch. It does not block.
-func (w *listenerWatch) follow(ctx context.Context, endpoints []endpoint) {
+// follow watches the listeners of the neighbors of self. Each broker therefore has minWitnesses witnesses, whatever the
+// size of the cluster. It does not block.
+func (w *listenerWatch) follow(ctx context.Context, self kafka.NodeID, image *metadata.Image) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	var endpoints []endpoint
+	for _, b := range neighbors(self, image) {
+		d, _ := image.Demotion(b.ID)
+		for _, e := range endpointsOf(b) {
+			endpoints = append(endpoints, e)
+			if d.Cause == operations.CauseListener && d.Subject == e.listener {
+				w.reached[e] = true // Witnesses have reached it, although this process may have started later.
+			}
+		}
+	}
+	maps.DeleteFunc(w.reached, func(e endpoint, _ bool) bool {
+		return w.cancels[e] == nil && !slices.Contains(endpointsOf(image.Broker(e.broker)), e)
+	})
 	for e, cancel := range w.cancels {
 		if !slices.Contains(endpoints, e) {
 			cancel()
@@ -104,20 +122,19 @@ func (w *listenerWatch) follow(ctx context.Context, endpoints []endpoint) {
 // because it may be meant only for clients in another network.
 func (w *listenerWatch) watch(ctx context.Context, e endpoint) {
 	var retries backoff.Counter
-	for wasReachable := false; ctx.Err() == nil; {
+	for ctx.Err() == nil {
 		began := time.Now()
 		dialing, cancel := context.WithTimeout(ctx, dialTimeout)
 		conn, err := w.dial(dialing, "tcp", e.address)
 		cancel()
-		w.record(ctx, e, err != nil && wasReachable, began)
+		isFailing := w.record(ctx, e, err, began)
 		if err == nil {
-			wasReachable = true
 			hold(ctx, conn)
 		}
 		switch {
 		case err == nil && time.Since(began) >= time.Second:
 			retries.Reset()
-		case err != nil && wasReachable:
+		case isFailing:
 			_ = pause.For(ctx, redialPause)
 		default:
 			_ = retries.Wait(ctx, quietBackoff)
@@ -125,16 +142,20 @@ func (w *listenerWatch) watch(ctx context.Context, e endpoint) {
 	}
 }
 
-func (w *listenerWatch) record(ctx context.Context, e endpoint, isFailing bool, at time.Time) {
+// record notes the result of a connection attempt, and reports whether an endpoint in w.reached has failed.
+func (w *listenerWatch) record(ctx context.Context, e endpoint, err error, began time.Time) (isFailing bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	switch _, wasFailing := w.failingSince[e]; {
+	switch {
 	case ctx.Err() != nil:
-	case !isFailing:
+	case err == nil:
+		w.reached[e] = true
 		delete(w.failingSince, e)
-	case !wasFailing:
-		w.failingSince[e] = at
+	case w.reached[e]:
+		w.failingSince[e] = cmp.Or(w.failingSince[e], began)
+		return true
 	}
+	return false
 }
 
 // hold waits until the connection ends or ctx is done, and closes it.

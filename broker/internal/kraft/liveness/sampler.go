@@ -33,6 +33,8 @@ type SamplerOptions struct {
 	Followers func() []loadreport.Follower
 	// ClientBytes returns the number of bytes that clients have produced and fetched. It is needed with Followers.
 	ClientBytes func() int64
+	// AppendTime returns a value for Report.AppendTime, measured since its previous call. It is needed with Followers.
+	AppendTime func() time.Duration
 	// SilentListeners returns the listeners that wait for connections, and have had no traffic for the given time.
 	SilentListeners func(time.Duration) []string
 	// Dial opens a plain connection. If it is nil, TCP is used.
@@ -47,7 +49,8 @@ type Sampler struct {
 	// serving is done once the node has begun to stop.
 	serving     context.Context
 	stopServing context.CancelFunc
-	// Only the goroutine that takes the samples uses followers and load.
+	// Only the goroutine that takes the samples uses these histories.
+	disks     diskHistory
 	followers followerHistory
 	load      loadHistory
 
@@ -63,6 +66,7 @@ func NewSampler(o SamplerOptions) *Sampler {
 	}
 	s := &Sampler{o: o, listeners: listenerWatch{
 		dial: o.Dial, cancels: map[endpoint]context.CancelFunc{}, failingSince: map[endpoint]time.Time{},
+		reached: map[endpoint]bool{},
 	}}
 	s.serving, s.stopServing = context.WithCancel(context.Background())
 	return s
@@ -102,20 +106,38 @@ func (s *Sampler) WatchOnlyDisks() { s.stopServing() }
 // sample takes the sample that was due at the given time.
 func (s *Sampler) sample(due time.Time) Report {
 	self, now := s.o.NodeID, time.Now()
-	symptoms := diskSymptoms(self, s.o.Disks.Sample())
-	if s.o.Followers == nil || s.serving.Err() != nil {
+	disks := s.o.Disks.Sample()
+	symptoms := hungDisks(self, disks)
+	if s.serving.Err() != nil {
 		return Report{Symptoms: symptoms}
 	}
-	s.listeners.follow(s.serving, watchedEndpoints(self, s.o.Image()))
-	load := loadSample{at: now, used: cpus.Used(), delay: now.Sub(due), clientBytes: s.o.ClientBytes()}
-	symptoms = slices.Concat(
-		symptoms, s.listeners.symptoms(), s.followers.advance(s.o.Followers()), s.load.advance(self, load))
+	symptoms = append(symptoms, s.disks.advance(self, disks)...)
+	load := loadSample{at: now, used: cpus.Used(), delay: now.Sub(due)}
+	for _, d := range disks {
+		load.written += d.Written
+		load.syncs += d.Syncs
+		load.writeTime = max(load.writeTime, d.LongestWrite)
+	}
+	if s.o.Followers != nil {
+		load.clientBytes = s.o.ClientBytes()
+		load.appendTime = s.o.AppendTime()
+		s.listeners.follow(s.serving, self, s.o.Image())
+		symptoms = slices.Concat(symptoms, s.listeners.symptoms(), s.followers.advance(s.o.Followers()))
+	}
+	symptoms = append(symptoms, s.load.advance(self, load)...)
 	if s.o.Store != nil {
-		if age := s.o.Store.Sample(s.serving); age >= lostStoreTime {
-			symptoms = append(symptoms, Symptom{Cause: operations.CauseStore, Node: self, Age: age})
+		symptom := Symptom{Cause: operations.CauseStore, Node: self}
+		switch all, writes := s.o.Store.Sample(s.serving); {
+		case all >= lostStoreTime:
+			symptom.Age = all
+			symptoms = append(symptoms, symptom)
+		case writes >= lostStoreTime:
+			symptom.Age = writes
+			symptom.Subject = storeWrites
+			symptoms = append(symptoms, symptom)
 		}
 	}
-	report := s.load.means()
+	report := s.load.summary()
 	report.Symptoms = symptoms
 	return report
 }
@@ -149,6 +171,9 @@ func (s *Sampler) Report() *Report {
 	r := s.latest
 	s.mu.Unlock()
 	r.SilentListeners = s.o.SilentListeners(silentTime)
-	r.ReachesStore = s.o.Store != nil && s.o.Store.Reachable()
+	if s.o.Store != nil {
+		r.ReachesStore = s.o.Store.Reachable()
+		r.WritesToStore = s.o.Store.Writable()
+	}
 	return &r
 }

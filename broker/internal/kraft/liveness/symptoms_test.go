@@ -10,7 +10,12 @@ import (
 
 	"moldau.dev/moldau/broker/internal/base/diskwatch"
 	"moldau.dev/moldau/broker/internal/kraft/loadreport"
+	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
+	"moldau.dev/moldau/internal/kafka"
+	"moldau.dev/moldau/internal/kafka/extension"
+	"moldau.dev/moldau/internal/kafka/extension/operations"
 )
 
 func TestBusyDiskGetsMoreTimeThanOneWithoutProgress(t *testing.T) {
@@ -24,8 +29,39 @@ func TestBusyDiskGetsMoreTimeThanOneWithoutProgress(t *testing.T) {
 		{OldestWrite: long - 1, SinceWrite: 99}: 0,
 		{OldestWrite: long}:                     1,
 	} {
-		if got := diskSymptoms(1, []diskwatch.Sample{sample}); len(got) != want {
+		if got := hungDisks(1, []diskwatch.Sample{sample}); len(got) != want {
 			t.Errorf("%+v: got %+v", sample, got)
+		}
+	}
+}
+
+func TestDiskIsSlowBesideItsPast(t *testing.T) {
+	const ms = time.Millisecond
+	for name, test := range map[string]struct {
+		before, after time.Duration
+		isSlow        bool
+	}{
+		"has become slow":      {ms, 100 * ms, true},
+		"was always slow":      {100 * ms, 100 * ms, false},
+		"is still fast enough": {ms / 100, 10 * ms, false},
+	} {
+		var h diskHistory
+		repeat := func(d, latency time.Duration) (symptoms []Symptom) {
+			for range d / sampleInterval {
+				symptoms = h.advance(1, []diskwatch.Sample{{Path: "/idle"}, {Path: "/a", LongestWrite: latency}})
+			}
+			return symptoms
+		}
+		repeat(time.Minute, test.before)
+		if got := repeat(slowTime, test.after); len(got) > 0 {
+			t.Errorf("%s: too early: %+v", name, got)
+		}
+		got := repeat(sampleInterval, test.after)
+		if isSlow := len(got) == 1 && got[0].Subject == "/a"; isSlow != test.isSlow {
+			t.Errorf("%s: got %+v", name, got)
+		}
+		if got := repeat((maxFastSamples+1)*sampleInterval, 0); len(got) > 0 {
+			t.Errorf("%s: without writes: got %+v", name, got)
 		}
 	}
 }
@@ -65,6 +101,11 @@ func TestFollowerIsSlowBesideItsPeersAndItsPast(t *testing.T) {
 		"all have become slow": {pair(ms, ms), pair(50*ms, 100*ms), false},
 		"is still fast enough": {pair(ms/10, ms/10), pair(ms/10, 10*ms), false},
 		"is the only follower": {pair(0, ms), pair(0, 100*ms), false},
+		"gets large responses": {
+			pair(ms, ms),
+			[]loadreport.Follower{{ID: 2, RoundTrip: ms}, {ID: 3, RoundTrip: 100 * ms, Size: 1 << 20}},
+			false,
+		},
 	} {
 		var h followerHistory
 		repeatSample(&h, time.Minute, test.before...)
@@ -84,42 +125,86 @@ func TestFollowerIsSlowBesideItsPeersAndItsPast(t *testing.T) {
 	}
 }
 
-func TestListenerHasASymptomOnlyIfItWasReachable(t *testing.T) {
+// imageOfThree returns three brokers, followed by the given records. Only broker 2 has a listener.
+func imageOfThree(t *testing.T, records ...metadata.Record) *metadata.Image {
+	delta := metadata.NewDelta(metadata.EmptyImage())
+	for id := range kafka.NodeID(3) {
+		r := &metadata.RegisterBrokerRecord{BrokerID: id + 1, Features: []metadata.FeatureRange{
+			{Name: extension.DemotionFeature, Max: 1},
+		}}
+		if r.BrokerID == 2 {
+			r.Endpoints = []metadata.Endpoint{{Name: "CLIENT", Host: "host", Port: 9092}}
+		}
+		must.OK(t, delta.Replay(r))
+	}
+	for _, r := range records {
+		must.OK(t, delta.Replay(r))
+	}
+	return delta.Apply(1, 1)
+}
+
+// listenerTest is the watch of broker 1.
+type listenerTest struct {
+	*listenerWatch
+	t           *testing.T
+	isReachable atomic.Bool
+	accepted    chan net.Conn
+}
+
+func runListenerTest(t *testing.T, test func(*testing.T, *listenerTest)) {
 	bubble.Test(t, func(t *testing.T) {
-		var isReachable atomic.Bool
-		accepted := make(chan net.Conn, 1)
-		w := &NewSampler(SamplerOptions{Dial: func(context.Context, string, string) (net.Conn, error) {
-			if !isReachable.Load() {
+		w := &listenerTest{t: t, accepted: make(chan net.Conn, 1)}
+		w.listenerWatch = &NewSampler(SamplerOptions{Dial: func(context.Context, string, string) (net.Conn, error) {
+			if !w.isReachable.Load() {
 				return nil, syscall.ECONNREFUSED
 			}
 			client, server := net.Pipe()
-			accepted <- server
+			w.accepted <- server
 			return client, nil
 		}}).listeners
-		ctx, cancel := context.WithCancel(t.Context())
-		defer w.running.Wait()
-		defer cancel()
-		expectAfter := func(d time.Duration, want int) {
-			t.Helper()
-			time.Sleep(d)
-			if got := w.symptoms(); len(got) != want {
-				t.Errorf("got %+v", got)
-			}
-		}
-		w.follow(ctx, []endpoint{{2, "CLIENT", "host:9092"}})
-		expectAfter(time.Hour, 0)
+		t.Cleanup(w.running.Wait)
+		test(t, w)
+	})
+}
 
-		isReachable.Store(true)
-		conn := <-accepted
-		expectAfter(time.Minute, 0)
+func (w *listenerTest) expectAfter(d time.Duration, want int) {
+	w.t.Helper()
+	time.Sleep(d)
+	if got := w.symptoms(); len(got) != want {
+		w.t.Errorf("got %+v", got)
+	}
+}
 
-		isReachable.Store(false)
+func TestListenerHasASymptomOnlyIfItWasReachable(t *testing.T) {
+	runListenerTest(t, func(t *testing.T, w *listenerTest) {
+		w.follow(t.Context(), 1, imageOfThree(t))
+		w.expectAfter(time.Hour, 0)
+
+		w.isReachable.Store(true)
+		conn := <-w.accepted
+		w.expectAfter(time.Minute, 0)
+
+		w.isReachable.Store(false)
 		conn.Close()
-		expectAfter(unreachableTime/2, 0)
-		expectAfter(unreachableTime, 1)
+		w.expectAfter(unreachableTime/2, 0)
+		w.expectAfter(unreachableTime, 1)
 
-		isReachable.Store(true)
-		expectAfter(2*redialPause, 0)
+		// The broker restarts.
+		w.follow(t.Context(), 1, imageOfThree(t, &metadata.FenceBrokerRecord{BrokerID: 2}))
+		w.expectAfter(time.Minute, 0)
+		w.follow(t.Context(), 1, imageOfThree(t))
+		w.expectAfter(unreachableTime, 1)
+
+		w.isReachable.Store(true)
+		w.expectAfter(2*redialPause, 0)
+	})
+}
+
+func TestNewWitnessKeepsAListenerDemoted(t *testing.T) {
+	runListenerTest(t, func(t *testing.T, w *listenerTest) {
+		demotion := operations.Demotion{NodeID: 2, Cause: operations.CauseListener, Subject: "CLIENT"}
+		w.follow(t.Context(), 1, imageOfThree(t, metadata.DemotionRecord(demotion)))
+		w.expectAfter(unreachableTime, 1)
 	})
 }
 

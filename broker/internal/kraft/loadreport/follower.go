@@ -14,4 +14,6 @@ type Follower struct {
 	// RoundTrip is the mean time from a response with records to the follower's next request, or 0 if there was no such
 	// response. It includes the network and the follower's writes.
 	RoundTrip time.Duration
+	// Size is the mean number of bytes of records in these responses.
+	Size int64
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -30,6 +31,9 @@ const (
 	// the reason stays the same.
 	logInterval    = 10 * time.Second
 	repeatInterval = 5 * time.Minute
+	// demotedTimeout replaces a Timeout of 0 while another broker is demoted. That broker may have to join some ISRs,
+	// or else these partitions would have no leader.
+	demotedTimeout = 5 * time.Second
 	// lingerTimeout limits how long a controller waits for the brokers when the whole cluster stops.
 	lingerTimeout = 5 * time.Second
 )
@@ -38,7 +42,7 @@ const (
 // does not change them afterwards. The methods are safe for concurrent use.
 type Gate struct {
 	NodeID kafka.NodeID
-	// Timeout is moldau.shutdown.wait.ms. If it is 0, the gate is always open.
+	// Timeout is moldau.shutdown.wait.ms. If it is 0, the gate is open unless another broker is demoted.
 	Timeout time.Duration
 	// Forward sends a request to the active controller.
 	Forward func(context.Context, channel.Caller, kmsg.Request) (kmsg.Response, error)
@@ -52,12 +56,19 @@ type Gate struct {
 // Wait blocks until the node is admitted, the timeout has passed, or ctx is done. It also returns if no controller can
 // decide. It logs the outcome, and the node stops in every case.
 func (g *Gate) Wait(ctx context.Context) {
-	if g.Timeout == 0 || ctx.Err() != nil {
+	timeout, image := g.Timeout, g.Image()
+	isOtherActiveBroker := func(id kafka.NodeID) bool {
+		return id != g.NodeID && image.Broker(id) != nil && image.Broker(id).IsActive()
+	}
+	if timeout == 0 && slices.ContainsFunc(image.DemotedNodes(), isOtherActiveBroker) {
+		timeout = demotedTimeout
+	}
+	if timeout == 0 || ctx.Err() != nil {
 		return
 	}
 	g.waiting.Store(true)
 	defer g.waiting.Store(false)
-	ctx, cancel := context.WithTimeout(ctx, g.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	began := time.Now()
 	lastResponse := began
@@ -79,7 +90,7 @@ func (g *Gate) Wait(ctx context.Context) {
 				loggedAt = lastResponse
 				logged = obstacles
 				g.Logger.Info("Waiting until it is safe to stop", "reason", obstacles,
-					"remaining", (g.Timeout - time.Since(began)).Round(time.Second).String())
+					"remaining", (timeout - time.Since(began)).Round(time.Second).String())
 			}
 		case errors.Is(err, rpc.ErrUnsupported):
 			g.logUnchecked(err, "moldau.shutdown.wait.ms needs controllers that run Moldau 0.2 or later")

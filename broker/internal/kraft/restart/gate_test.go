@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"moldau.dev/moldau/broker/internal/kraft/channel"
+	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/kafka/extension"
 	"moldau.dev/moldau/internal/kafka/extension/operations"
@@ -52,7 +53,8 @@ func TestGateWaitsForAdmission(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				began := time.Now()
 				var log strings.Builder
-				g := &Gate{Timeout: time.Minute, Logger: slog.New(slog.NewTextHandler(&log, nil))}
+				logger := slog.New(slog.NewTextHandler(&log, nil))
+				g := &Gate{Timeout: time.Minute, Image: metadata.EmptyImage, Logger: logger}
 				g.Forward = func(_ context.Context, _ channel.Caller, req kmsg.Request) (kmsg.Response, error) {
 					result := test.respond(time.Since(began))
 					if err, ok := result.(error); ok {

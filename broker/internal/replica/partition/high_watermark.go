@@ -16,6 +16,8 @@ type Limits struct {
 	// Eligible reports whether the controller would admit a replica to the ISR now. The broker must not be fenced or
 	// shutting down, and must have fetched with its current broker epoch (KIP-903).
 	Eligible func(id kafka.NodeID, fetchedUnder kafka.BrokerEpoch) bool
+	// Replaces is metadata.Image.Replaces for this partition. If it is nil, no broker is demoted.
+	Replaces func(member, id kafka.NodeID) bool
 }
 
 // HighWatermark computes the high watermark from the log end offsets of this node and the followers. ok is false if the
@@ -24,7 +26,7 @@ type Limits struct {
 func (p *Partition) HighWatermark(
 	logEndOffset kafka.Offset, limits Limits, now time.Time,
 ) (offset kafka.Offset, ok bool) {
-	if p.role != leader || !p.HasEnoughReplicas(limits.MinInSyncReplicas) {
+	if p.role != leader || len(p.registration.ISR) < p.effectiveMinISR(limits.MinInSyncReplicas) {
 		return 0, false
 	}
 	offset = logEndOffset

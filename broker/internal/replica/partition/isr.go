@@ -147,11 +147,29 @@ func (p *Partition) ProposeExpand(id kafka.NodeID, highWatermark kafka.Offset, l
 	if p.role != leader || p.pending != nil || f == nil || slices.Contains(p.registration.ISR, id) {
 		return nil
 	}
-	if !limits.Eligible(id, f.brokerEpoch) || f.logEndOffset < highWatermark || f.logEndOffset < p.epochStart {
+	if !p.mayJoin(f, limits) || f.logEndOffset < highWatermark || f.logEndOffset < p.epochStart {
 		return nil
 	}
 	f.joinDeadline = time.Time{}
 	return p.propose(append(slices.Clone(p.registration.ISR), id))
+}
+
+func (p *Partition) mayJoin(f *follower, limits Limits) bool {
+	return limits.Eligible(f.id, f.brokerEpoch) && !p.isReplaced(f.id, p.registration.ISR, limits)
+}
+
+// isReplaced reports whether a follower is demoted, and isr reaches its minimum with members that can take its place.
+// Such a follower is kept out of the ISR (ADR 30). Two brokers never replace each other, so enough members remain.
+//
+// Only the leader decides this. The controller may have another min.insync.replicas in its static configuration.
+func (p *Partition) isReplaced(id kafka.NodeID, isr []kafka.NodeID, limits Limits) bool {
+	n := 0
+	for _, member := range isr {
+		if limits.Replaces != nil && limits.Replaces(member, id) {
+			n++
+		}
+	}
+	return n >= max(p.effectiveMinISR(limits.MinInSyncReplicas), 1)
 }
 
 // joinSlack is a margin for scheduling delays. The high watermark waits for a follower that is about to join the ISR
@@ -175,7 +193,7 @@ func (p *Partition) BeginJoin(id kafka.NodeID, limits Limits, now time.Time) tim
 	}
 	f.joinDeadline = time.Time{}
 	roundTrip := min(f.roundTrips[0], f.roundTrips[1])
-	if p.pending != nil || roundTrip < 0 || !limits.Eligible(id, f.brokerEpoch) {
+	if p.pending != nil || roundTrip < 0 || !p.mayJoin(f, limits) {
 		return 0
 	}
 	wait := min(2*roundTrip+joinSlack, limits.ReplicaLagTimeMax/2)
@@ -183,8 +201,8 @@ func (p *Partition) BeginJoin(id kafka.NodeID, limits Limits, now time.Time) tim
 	return wait
 }
 
-// ProposeShrink proposes to remove from the ISR all followers that have lagged for longer than replica.lag.time.max.ms.
-// It returns nil if there are none or another ISR change is in flight.
+// ProposeShrink proposes to remove from the ISR all followers that have lagged for longer than replica.lag.time.max.ms,
+// and the demoted followers that it does not need. It returns nil if there are none or another ISR change is in flight.
 //
 // Incremental fetches skip a partition that has no new records. For such a partition, a follower's lag is measured from
 // the first call that finds the follower behind the leader.
@@ -199,6 +217,10 @@ func (p *Partition) ProposeShrink(leaderEnd kafka.Offset, limits Limits, now tim
 		}
 		return f != nil && !f.isCaughtUp(leaderEnd, limits.ReplicaLagTimeMax, now)
 	})
+	caughtUp := slices.Clone(isr)
+	isr = slices.DeleteFunc(isr, func(id kafka.NodeID) bool {
+		return p.follower(id) != nil && p.isReplaced(id, caughtUp, limits)
+	})
 	if len(isr) == len(p.registration.ISR) {
 		return nil
 	}
@@ -206,13 +228,15 @@ func (p *Partition) ProposeShrink(leaderEnd kafka.Offset, limits Limits, now tim
 }
 
 // IsSettled reports whether the passing of time alone cannot call for an ISR change. That is the case on a follower. On
-// the leader, all in-sync followers must have all records, and no change may be under way.
-func (p *Partition) IsSettled(leaderEnd kafka.Offset) bool {
-	lags := func(f follower) bool { return p.InISR(f.id) && f.logEndOffset != leaderEnd }
+// the leader, all in-sync followers must have all records and be needed, and no change may be under way.
+func (p *Partition) IsSettled(leaderEnd kafka.Offset, limits Limits) bool {
+	mayLeave := func(f follower) bool {
+		return p.InISR(f.id) && (f.logEndOffset != leaderEnd || p.isReplaced(f.id, p.registration.ISR, limits))
+	}
 	if p.role != leader {
 		return true
 	}
-	return p.pending == nil && !p.registration.Recovering && !slices.ContainsFunc(p.followers, lags)
+	return p.pending == nil && !p.registration.Recovering && !slices.ContainsFunc(p.followers, mayLeave)
 }
 
 // AppendBlockingFollowers appends the in-sync followers that lack records which are waiting to be committed. It omits

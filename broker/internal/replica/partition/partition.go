@@ -187,11 +187,6 @@ func (p *Partition) effectiveMinISR(minInSyncReplicas int) int {
 	return min(minInSyncReplicas, len(p.registration.Replicas)-p.registration.Spare)
 }
 
-// HasEnoughReplicas reports whether the ISR is large enough to accept a batch with acks=all.
-func (p *Partition) HasEnoughReplicas(minInSyncReplicas int) bool {
-	return len(p.registration.ISR) >= p.effectiveMinISR(minInSyncReplicas)
-}
-
 // CheckEnoughReplicas returns NOT_ENOUGH_REPLICAS if the ISR is too small to accept a batch with acks=all.
 func (p *Partition) CheckEnoughReplicas(minInSyncReplicas int) error {
 	if isr, need := len(p.registration.ISR), p.effectiveMinISR(minInSyncReplicas); isr < need {

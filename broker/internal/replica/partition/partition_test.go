@@ -434,17 +434,17 @@ func TestLeaderIsSettledIfItsISRHasAllRecords(t *testing.T) {
 	r := threeReplicas(1, 2)
 	p := newLeader(t, r, 100)
 	fetch(p, 2, 100, 100, start)
-	if !p.IsSettled(100) || p.IsSettled(101) {
+	if !p.IsSettled(100, limits) || p.IsSettled(101, limits) {
 		t.Error("IsSettled does not follow the in-sync follower")
 	}
 	fetch(p, 3, 100, 100, start)
-	if p.ProposeExpand(3, 100, limits) == nil || p.IsSettled(100) {
+	if p.ProposeExpand(3, 100, limits) == nil || p.IsSettled(100, limits) {
 		t.Error("the leader is settled during a change")
 	}
 	r.PartitionEpoch++
 	r.Recovering = true
 	p.Update(r, 100, start)
-	if p.IsSettled(100) {
+	if p.IsSettled(100, limits) {
 		t.Error("a recovering leader is settled")
 	}
 	if p.IsSoleLeader() || p.Follows(r.LeaderEpoch) {
@@ -453,7 +453,7 @@ func TestLeaderIsSettledIfItsISRHasAllRecords(t *testing.T) {
 	r.Leader = 2
 	r.LeaderEpoch++
 	p.Update(r, 100, start)
-	if !p.IsSettled(101) || !p.Follows(r.LeaderEpoch) || p.Follows(r.LeaderEpoch-1) {
+	if !p.IsSettled(101, limits) || !p.Follows(r.LeaderEpoch) || p.Follows(r.LeaderEpoch-1) {
 		t.Error("the replica is not a settled follower of exactly the new epoch")
 	}
 }

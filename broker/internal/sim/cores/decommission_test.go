@@ -20,10 +20,7 @@ var decommissionFaults = []fault{
 }
 
 func (sm *simulation) alterDecommissions(req operations.DecommissionRequest) {
-	q := sm.quorum
-	sm.operator.send(q.process, func() {
-		q.execute(func(now time.Time) controller.Result { return q.core.AlterDecommissions(now, req) }, nil)
-	})
+	sm.operate(func(c *controller.Core, now time.Time) controller.Result { return c.AlterDecommissions(now, req) })
 }
 
 // finishDecommissions waits until all decommissions are complete. It then cancels them, so that the brokers return.

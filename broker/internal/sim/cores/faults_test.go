@@ -113,9 +113,14 @@ func (sm *simulation) crash(b *broker) {
 }
 
 func (sm *simulation) endSession(b *broker) {
+	sm.operate(func(c *controller.Core, _ time.Time) controller.Result { return c.EndSession(b.id, b.epoch) })
+}
+
+// operate sends an operation to the active controller, and does not wait for its result.
+func (sm *simulation) operate(op func(*controller.Core, time.Time) controller.Result) {
 	q := sm.quorum
 	sm.operator.send(q.process, func() {
-		q.execute(func(time.Time) controller.Result { return q.core.EndSession(b.id, b.epoch) }, nil)
+		q.execute(func(now time.Time) controller.Result { return op(q.core, now) }, nil)
 	})
 }
 

@@ -41,7 +41,12 @@ func (b *broker) ensureReplica(i int) *replica {
 		b.replicas[i] = &replica{
 			log: b.logs[i], broker: b, index: i, tp: b.simulation.partitions[i], core: partition.New(b.id),
 			fetched: map[kafka.NodeID]kafka.Offset{},
-			limits:  partition.Limits{ReplicaLagTimeMax: 2 * time.Second, Eligible: b.isEligible},
+			limits: partition.Limits{
+				ReplicaLagTimeMax: 2 * time.Second, Eligible: b.isEligible,
+				Replaces: func(member, id kafka.NodeID) bool {
+					return b.image.Replaces(b.simulation.partitions[i], member, id)
+				},
+			},
 		}
 	}
 	return b.replicas[i]

@@ -173,6 +173,10 @@ func runSeed(t *testing.T, static *config.Static, seed uint64, trace io.Writer) 
 	if decommissioning {
 		choices = append(choices, decommissionFaults...)
 	}
+	demoting := seed%8 == 5 || seed%8 == 6
+	if demoting {
+		choices = append(choices, demotionFaults...)
+	}
 	for range 40 {
 		sm.inject(choices)
 		sm.advance(sm.UpTo(sim.Pick(sm.RNG, 100*time.Millisecond, 2*time.Second)))
@@ -180,6 +184,9 @@ func runSeed(t *testing.T, static *config.Static, seed uint64, trace io.Writer) 
 	sm.unreliable = false
 	sm.tracef("no more faults")
 
+	if demoting {
+		sm.finishDemotions()
+	}
 	if decommissioning {
 		sm.finishDecommissions()
 	}

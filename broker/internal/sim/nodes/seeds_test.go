@@ -27,6 +27,8 @@ var (
 		seeds, faults, flippedBits, records, transactions, objects, restorePoints, restores, time atomic.Int64
 
 		failovers, promotions, savedRecords, partialTransactions, switches, scheduled, clockJumps atomic.Int64
+
+		demotions atomic.Int64
 	}
 )
 
@@ -35,6 +37,7 @@ func TestMain(m *testing.M) {
 	flag.Var(&mirrorSeeds, "mirror-seeds", "like -seeds, for the simulation of two clusters")
 	flag.Var(&disklessSeeds, "diskless-seeds", "like -seeds, for the simulation of diskless topics")
 	flag.Var(&delaySeeds, "delay-seeds", "like -seeds, for the simulation of delay topics")
+	flag.Var(&sickSeeds, "sick-seeds", "like -seeds, for the simulation of sick nodes")
 	m.Run()
 	fmt.Printf("nodes: %d seeds passed: %d faults, %d flipped bits, %d acknowledged records, "+
 		"%d committed transactions, %d uploaded objects, %d restore points, %d restores, %v of simulated time\n",
@@ -44,6 +47,7 @@ func TestMain(m *testing.M) {
 	fmt.Printf("mirrors: %d failovers, %d promotions, %d saved records, %d partial transactions\n",
 		totals.failovers.Load(), totals.promotions.Load(), totals.savedRecords.Load(),
 		totals.partialTransactions.Load())
+	fmt.Printf("sick nodes: %d automatic demotions\n", totals.demotions.Load())
 	fmt.Printf("diskless topics: %d switches\n", totals.switches.Load())
 	fmt.Printf("delay topics: %d scheduled records, %d clock jumps\n",
 		totals.scheduled.Load(), totals.clockJumps.Load())

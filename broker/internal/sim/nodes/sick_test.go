@@ -16,6 +16,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/sim"
+	"moldau.dev/moldau/internal/base/bubble"
 	"moldau.dev/moldau/internal/base/vfs/faultfs"
 	"moldau.dev/moldau/internal/client/admin"
 	"moldau.dev/moldau/internal/kafka"
@@ -27,10 +28,10 @@ const (
 	// demotionBound is how long the broken links of one broker may block writes.
 	demotionBound = 5 * time.Second
 	// bypassBound is the same for a single broken link, and slowBound for a slow broker.
-	bypassBound = 7 * time.Second
+	bypassBound = 6 * time.Second
 	slowBound   = 10 * time.Second
 	// hungSyncBound applies to a disk that still completes writes.
-	hungSyncBound = 12 * time.Second
+	hungSyncBound = 13 * time.Second
 )
 
 // runSick runs a test with the default settings, while producers write to each partition of the topic "t".
@@ -96,6 +97,16 @@ func (c *livenessTest) forbidDemotionFor(d time.Duration) {
 	}
 }
 
+func (c *livenessTest) forbidPartitionChangesFor(d time.Duration) {
+	before := c.image().Topic("t")
+	time.Sleep(d)
+	for id, p := range c.image().Topic("t").Partitions() {
+		if p.PartitionEpoch != before.Partition(id).PartitionEpoch {
+			c.t.Errorf("partition %d has changed from %+v to %+v", id, *before.Partition(id), *p)
+		}
+	}
+}
+
 func TestBrokerThatLosesTheOtherBrokersIsDemotedAndReturns(t *testing.T) {
 	runSick(t, "links", "cbbb", func(c *livenessTest) {
 		victim := c.brokers[0]
@@ -157,6 +168,32 @@ func TestSingleBrokenLinkIsBypassedWithoutADemotion(t *testing.T) {
 	})
 }
 
+func TestDemotedBrokerJoinsTheISRsAfterAnotherFault(t *testing.T) {
+	for name, inject := range map[string]func(c *livenessTest) (undo func()){
+		"broken link": func(c *livenessTest) func() {
+			return c.network.cut(linksBetween(c.brokers[:1], c.brokers[1:2])...)
+		},
+		"sick broker": func(c *livenessTest) func() {
+			c.running.Go(func() { c.brokers[0].hangFile(c.dirs()[0], time.Minute) })
+			return func() {}
+		},
+	} {
+		runSick(t, name, "cbbb", func(c *livenessTest) {
+			req := operations.DemotionRequest{NodeID: int32(c.brokers[2].id)}
+			_, err := admin.New(c.operator, admin.Options{}).AlterDemotion(c.ctx, req)
+			c.must(err)
+			c.await(isDemoted(c.brokers[2], operations.CauseManual))
+			defer inject(c)()
+			time.Sleep(2 * bypassBound)
+			c.expectWritable()
+			c.forbidPartitionChangesFor(20 * time.Second)
+			if p := c.image().Partition(kafka.TopicPartition{Topic: "t"}); !slices.Contains(p.ISR, c.brokers[2].id) {
+				c.t.Errorf("the ISR is %v", p.ISR)
+			}
+		})
+	}
+}
+
 func TestFollowersThatWaitForManyBytesAreNotStalled(t *testing.T) {
 	waits := map[string]string{"replica.fetch.min.bytes": "1000000", "replica.fetch.wait.max.ms": "8000"}
 	runFrozen(t, "long poll", layout{roles: "cbbb", brokerProperties: waits}, func(_ *testing.T, c *livenessTest) {
@@ -179,6 +216,16 @@ func TestBrokenNetworkIsOnlyReported(t *testing.T) {
 	})
 }
 
+func TestHungDisksOfAllBrokersAreOnlyReported(t *testing.T) {
+	runSick(t, "shared storage", "cbbb", func(c *livenessTest) {
+		for _, m := range c.brokers {
+			c.running.Go(func() { m.hangFile(c.dirs()[0], 30*time.Second) })
+			time.Sleep(100 * time.Millisecond)
+		}
+		c.forbidDemotionFor(time.Minute)
+	})
+}
+
 func TestOperatorDemotesTheActiveController(t *testing.T) {
 	runSick(t, "manual", "xxx", func(c *livenessTest) {
 		victim, operator := c.activeController(), admin.New(c.operator, admin.Options{})
@@ -188,12 +235,8 @@ func TestOperatorDemotesTheActiveController(t *testing.T) {
 		if c.activeController() == victim {
 			c.t.Error("the demoted node still leads the quorum")
 		}
-		epoch := c.image().Partition(kafka.TopicPartition{Topic: "t"}).PartitionEpoch
-		time.Sleep(time.Minute)
+		c.forbidPartitionChangesFor(time.Minute)
 		c.must(isDemoted(victim, operations.CauseManual)(c.cluster))
-		if c.image().Partition(kafka.TopicPartition{Topic: "t"}).PartitionEpoch != epoch {
-			c.t.Error("the ISR keeps changing")
-		}
 		_, err = operator.AlterDemotion(c.ctx, operations.DemotionRequest{NodeID: int32(victim.id), Cancel: true})
 		c.must(err)
 		c.await((*cluster).leadsPreferred)
@@ -218,7 +261,49 @@ func TestBrokerThatAloneLosesTheStoreIsDemoted(t *testing.T) {
 	})
 }
 
-// sickFaults returns the faults after which a node still sends heartbeats. Each lasts long enough for a demotion.
+var sickSeeds = sim.Seeds{End: 2}
+
+// TestSickSeeds adds a sick node to each round of random faults. It keeps the default of replica.lag.time.max.ms,
+// because the short time of the other tests often shrinks the ISRs before a node can be demoted.
+func TestSickSeeds(t *testing.T) {
+	for seed := sickSeeds.First; seed < sickSeeds.End; seed++ {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				rng, began := sim.NewRNG(seed), time.Now()
+				l := randomLayout(rng)
+				l.brokerProperties = map[string]string{"replica.lag.time.max.ms": "30000"}
+				others := selectFaults(rng, l, "kill,restart,pause,one-way partition,broken link,resets,demotion,"+
+					"reassignment,preferred election")
+				c := startCluster(t, l)
+				c.running.Go(c.countDemotions)
+				c.runUnderLoad(rng, []workload{keptRecords, transactions}, func() {
+					for range 2 {
+						c.injectRound(rng, others, sim.Pick(rng, sickFaults()[1:]...))
+					}
+				})
+				totals.seeds.Add(1)
+				totals.time.Add(int64(time.Since(began)))
+			})
+		})
+	}
+}
+
+// countDemotions adds the automatic demotions to the totals until the run ends.
+func (c *cluster) countDemotions() {
+	started := map[kafka.NodeID]time.Time{}
+	for pause(c.ctx, 200*time.Millisecond) {
+		image := c.image()
+		for _, id := range image.DemotedNodes() {
+			if d, _ := image.Demotion(id); d.Cause != operations.CauseManual && d.Started.After(started[id]) {
+				started[id] = d.Started
+				totals.demotions.Add(1)
+			}
+		}
+	}
+}
+
+// sickFaults returns the faults after which a node still sends heartbeats. Each lasts long enough for a demotion. The
+// first one is the manual demotion.
 func sickFaults() []fault {
 	return []fault{
 		{"demotion", harmless, (*injection).demotion},
@@ -228,23 +313,27 @@ func sickFaults() []fault {
 	}
 }
 
-// hungFile makes the victim conclude that the disk of a log directory hangs, with all that follows from it. Only a file
-// of the test really hangs, because a goroutine that waits for the lock of a log would stop the virtual clock.
 func (s *injection) hungFile() {
-	p, _ := s.victim.current()
+	s.victim.hangFile(sim.Pick(s.RNG, s.dirs()...), hungSyncBound+s.UpTo(4*sessionTimeout))
+}
+
+// hangFile makes a node conclude that the disk of a log directory hangs, with all that follows from it, and returns
+// after the duration d. Only a file of the test really hangs, because a goroutine that waits for the lock of a log
+// would stop the virtual clock.
+func (m *machine) hangFile(dir string, d time.Duration) {
+	p, _ := m.current()
 	probe := p.probe.Load()
 	if probe == nil {
 		return
 	}
 	p.mayExit.Store(true) // A shutdown may report the disk.
-	name := filepath.Join(sim.Pick(s.RNG, s.dirs()...), "hung")
+	name := filepath.Join(dir, "hung")
 	file, err := probe.Disks.OpenFile(name, os.O_WRONLY|os.O_CREATE, 0o644)
 	if err != nil {
 		return
 	}
 	defer file.Close()
-	delay := hungSyncBound + s.UpTo(4*sessionTimeout)
-	defer p.files.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Write}, Path: name, Delay: delay}).Remove()
+	defer p.files.Inject(faultfs.Fault{Kinds: []faultfs.Kind{faultfs.Write}, Path: name, Delay: d}).Remove()
 	_, _ = file.WriteAt([]byte{0}, 0)
 }
 

@@ -38,6 +38,8 @@ const (
 	CauseManual Cause = "manual"
 	// CauseDisk means that an operation in a log directory or in the metadata log directory does not finish.
 	CauseDisk Cause = "disk"
+	// CauseSlowDisk means that writes in such a directory have become much slower, unlike those of other nodes.
+	CauseSlowDisk Cause = "slow-disk"
 	// CauseReplication means that replication between the broker and several others has stopped.
 	CauseReplication Cause = "replication"
 	// CauseListener means that other brokers can no longer connect to one of the broker's listeners.
@@ -55,6 +57,8 @@ const (
 type Demotion struct {
 	NodeID int32 `json:"nodeId"`
 	Cause  Cause `json:"cause"`
+	// Subject is the directory or the listener that is at fault. For CauseStore, it is "writes" if reads still work.
+	Subject string `json:"subject,omitempty"`
 	// Detail names the disk or the link, and the measurement at the start of the demotion.
 	Detail  string    `json:"detail"`
 	Started time.Time `json:"started"`
