@@ -345,11 +345,11 @@ func (rt *runtime[S, R]) partition(tp kafka.TopicPartition) *partition[S, R] {
 	return nil
 }
 
-// drop removes an unloaded partition from the runtime, unless a new load is already queued.
+// drop removes an unloaded partition from the runtime, unless a new load is already queued or has replaced it.
 func (rt *runtime[S, R]) drop(p *partition[S, R]) {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
-	if p.loadsQueued == 0 {
+	if p.loadsQueued == 0 && rt.mu.partitions[p.tp] == p {
 		delete(rt.mu.partitions, p.tp)
 	}
 }

@@ -33,8 +33,8 @@ func (im *Image) Demotion(id kafka.NodeID) (d operations.Demotion, ok bool) {
 }
 
 // Prefers reports whether the cluster should rather depend on the node a than on the node b, which then is demoted. A
-// node that is not demoted comes first. A manual demotion comes before an automatic one, and an older demotion before a
-// newer one, because the node with the most recent fault is the most likely to be sick.
+// node that is not demoted comes first. The others are ordered by their LastFault, because the node with the most
+// recent fault is the most likely to be sick.
 func (im *Image) Prefers(a, b kafka.NodeID) bool {
 	if a == b || !im.IsDemoted(b) {
 		return false
@@ -44,15 +44,12 @@ func (im *Image) Prefers(a, b kafka.NodeID) bool {
 		return true
 	}
 	second, _ := im.Demotion(b)
-	if isManual := first.Cause == operations.CauseManual; isManual != (second.Cause == operations.CauseManual) {
-		return isManual
-	}
-	return cmp.Or(first.Started.Compare(second.Started), cmp.Compare(a, b)) < 0
+	return cmp.Or(first.LastFault.Compare(second.LastFault), cmp.Compare(a, b)) < 0
 }
 
 // Replaces reports whether the broker member, which is in the ISR of a partition, can take the place of the demoted
-// broker id there. That requires that it is preferred, and is not about to stop. A broker that an operator has demoted
-// is not replaced during a reassignment, which may need it in the ISR to complete.
+// broker id there. That requires that it is preferred, and is not about to stop. A demoted broker without a fault is
+// not replaced during a reassignment that keeps it, because the reassignment may need it in the ISR to complete.
 func (im *Image) Replaces(tp kafka.TopicPartition, member, id kafka.NodeID) bool {
 	if !im.Prefers(member, id) {
 		return false
@@ -60,9 +57,9 @@ func (im *Image) Replaces(tp kafka.TopicPartition, member, id kafka.NodeID) bool
 	if a := im.StopAdmission(); a != nil && a.NodeID == member {
 		return false
 	}
-	if p := im.Partition(tp); p != nil && p.IsReassigning() {
+	if p := im.Partition(tp); p != nil && p.IsReassigning() && !slices.Contains(p.RemovingReplicas, id) {
 		d, _ := im.Demotion(id)
-		return d.Cause != operations.CauseManual
+		return !d.LastFault.IsZero()
 	}
 	return true
 }

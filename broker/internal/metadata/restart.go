@@ -16,7 +16,7 @@ type StopAdmission struct {
 	// Terminating is set if the node itself has asked, so that it is certain to stop.
 	Terminating bool `json:"terminating,omitempty"`
 	// IsPending is set if the node is not admitted yet, because demoted brokers must first join its ISRs. See
-	// Image.Replaces. Such an entry keeps no other node from being admitted.
+	// Image.Replaces. Another node can still be admitted, but gets no pending admission.
 	IsPending bool `json:"pending,omitempty"`
 }
 

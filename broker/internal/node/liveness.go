@@ -78,7 +78,13 @@ func (n *Node) startLiveness() {
 	})
 	s.tasks.OnClose(sampler.WatchOnlyDisks)
 	s.metrics.Attach(func(sources *metrics.Sources) { sources.Sampler = sampler })
-	m.metadata.Subscribe(func(*metadata.Delta, *metadata.Image) { poller.Follow(m.role.raft.Voters()) })
+	m.metadata.Subscribe(func(delta *metadata.Delta, _ *metadata.Image) {
+		poller.Follow(m.role.raft.Voters())
+		if len(delta.Brokers()) > 0 || delta.MarksChanged() {
+			sampler.NotifyBrokers()
+		}
+	})
+	sampler.NotifyBrokers()
 	poller.Follow(m.role.raft.Voters())
 }
 

@@ -68,8 +68,9 @@ func newFetchers(m *Manager) *fetchers {
 // has stopped.
 //
 // A fetcher that appends to a hung disk makes no progress with its other partitions. While disks hang, the replicas of
-// the other disks therefore use a spare fetcher. Each set of hung disks has its own, so none of these disks has blocked
-// it. The replicas of a hung disk use their usual fetcher, so that an unfinished append or truncation is not overtaken.
+// the other disks therefore use a spare fetcher. Each combination of hung disks has its own spare, which has never
+// appended to those disks. The replicas of a hung disk use their usual fetcher, so that an unfinished append or
+// truncation is not overtaken.
 func (f *fetchers) fetcherFor(leader kafka.NodeID, r *Replica) *replicaFetcher {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -60,7 +60,7 @@ func (f *Fetch) recordRequest(now time.Time) {
 }
 
 // recordResponse must be called when the results of a fetch are final. It starts a round trip unless the follower is
-// catching up, because large responses and throttles then make it slow. A demoted follower is always outside the ISR,
+// catching up, because large responses and throttles then make it slow. A demoted follower is usually outside the ISR,
 // and is measured anyway to see whether it has recovered.
 func (f *Fetch) recordResponse() {
 	p := f.progressOf()

@@ -401,16 +401,13 @@ func TestLeaderKeepsOnlyTheDemotedFollowersThatItNeeds(t *testing.T) {
 				t.Fatalf("the ISR is %v, want %v", got, want)
 			}
 		}
-		demote := func(id int32, cause operations.Cause) {
-			fx.apply(metadata.DemotionRecord(operations.Demotion{NodeID: id, Cause: cause}))
-		}
-		demote(3, operations.CauseManual)
+		fx.apply(metadata.DemotionRecord(operations.Demotion{NodeID: 3}))
 		expectISR(1, 2)
 		fx.follow(3, 0)
 		expectISR(1, 2)
 
 		// The broker that was demoted by hand replaces the sick one.
-		demote(2, operations.CauseDisk)
+		fx.apply(metadata.DemotionRecord(operations.Demotion{NodeID: 2, LastFault: time.Now()}))
 		expectISR(1, 2)
 		fx.follow(3, 0)
 		expectISR(1, 2, 3)

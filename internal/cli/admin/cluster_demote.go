@@ -96,7 +96,7 @@ func (s *session) noteSickTargets(ctx context.Context, targets []int32) {
 	}
 	status, _ := s.admin.Demotions(ctx)
 	for _, d := range status.Demotions {
-		if d.Cause != operations.CauseManual && slices.Contains(targets, d.NodeID) {
+		if !d.LastFault.IsZero() && slices.Contains(targets, d.NodeID) {
 			s.env.Notef("moldau: the moves to broker %d wait until its demotion ends: %s", d.NodeID, d.Detail)
 		}
 	}

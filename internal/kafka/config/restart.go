@@ -12,7 +12,8 @@ var restartKeys = []Key{
 		Importance: Medium,
 		MoldauOnly: true,
 		Doc: "How long a node that is told to stop keeps serving until the controller confirms that every partition " +
-			"keeps min.insync.replicas and the quorum keeps its majority. If 0, the node stops without asking.",
+			"keeps min.insync.replicas and the quorum keeps its majority. If 0, the node stops without asking, " +
+			"unless another broker is demoted. It then waits for at most 5 seconds.",
 	},
 	{
 		Name:       "moldau.readiness.catch.up.timeout.ms",

@@ -76,6 +76,8 @@ func (f *FS) dirOf(name string) *dir {
 // as a delay of the disk. They are lower bounds.
 type Sample struct {
 	Path string
+	// IsBusy is true if an operation or a probe is unfinished.
+	IsBusy bool
 	// OldestWrite is the age of the oldest unfinished write.
 	OldestWrite int
 	// Probe is the age of the unfinished probe, or 0. A probe creates and syncs a small file. It runs only while
@@ -89,13 +91,13 @@ type Sample struct {
 	Written, Syncs int64
 }
 
-// Sample returns the state of each directory, and starts the probes that are due. It must be called at a fixed
-// interval, and not concurrently.
+// Sample returns the state of each directory, and starts the probes that are due. It must not be called
+// concurrently, and must be called at a fixed interval while a directory is busy.
 func (f *FS) Sample() []Sample {
 	samples := make([]Sample, len(f.watched()))
 	for i, d := range f.watched() {
-		oldestWrite, finished := d.writes.sample()
-		oldestOther, _ := d.others.sample()
+		oldestWrite, finished, isWriting := d.writes.sample()
+		oldestOther, _, hasOther := d.others.sample()
 		d.sinceWrite++
 		if finished != d.finishedWrites {
 			d.finishedWrites = finished
@@ -111,7 +113,8 @@ func (f *FS) Sample() []Sample {
 			}
 		}
 		samples[i] = Sample{
-			Path: d.path, OldestWrite: oldestWrite, Probe: d.probeAge, SinceWrite: d.sinceWrite,
+			Path: d.path, IsBusy: isWriting || hasOther || d.isProbing.Load(),
+			OldestWrite: oldestWrite, Probe: d.probeAge, SinceWrite: d.sinceWrite,
 			LongestWrite: time.Duration(d.longestWrite.Swap(0)), Written: d.written.Load(), Syncs: d.syncs.Load(),
 		}
 	}
@@ -152,13 +155,15 @@ func (p *pending) start() *counts {
 
 func (c *counts) finish() { c.finished.Add(1) }
 
-// sample returns the age of the oldest unfinished operation, and the number of operations that have ever finished.
-func (p *pending) sample() (age int, finished int64) {
+// sample returns the age of the oldest unfinished operation, and the number of operations that have ever finished. It
+// reports whether any operation is unfinished.
+func (p *pending) sample() (age int, finished int64, isBusy bool) {
 	previous := 1 - p.phase.Load()
 	p.age++
-	isDrained := true
+	isDrained, started := true, int64(0)
 	for c := range percpu.All(&p.counts) {
 		finished += c[0].finished.Load() + c[1].finished.Load()
+		started += c[0].started.Load() + c[1].started.Load()
 		if c[previous].finished.Load() != c[previous].started.Load() {
 			isDrained = false
 		}
@@ -167,7 +172,7 @@ func (p *pending) sample() (age int, finished int64) {
 		p.age = 0
 		p.phase.Store(previous)
 	}
-	return p.age, finished
+	return p.age, finished, started > finished
 }
 
 func (d *dir) startSync() *counts {

@@ -61,7 +61,7 @@ func TestHungWriteAgesOnlyItsOwnDirectory(t *testing.T) {
 		release := f.hang("/a/b/")
 		go f.files["/a/b/"].WriteAt([]byte("x"), 0)
 		got := f.sample(10)
-		if hung := got["/a/b"]; hung.OldestWrite != 9 || hung.Probe != 8 || hung.SinceWrite != 10 {
+		if hung := got["/a/b"]; !hung.IsBusy || hung.OldestWrite != 9 || hung.Probe != 8 || hung.SinceWrite != 10 {
 			t.Errorf("the hung directory: %+v", hung)
 		}
 		for _, path := range []string{"/a", "/ab"} {
@@ -70,7 +70,7 @@ func TestHungWriteAgesOnlyItsOwnDirectory(t *testing.T) {
 			}
 		}
 		release()
-		if after := f.sample(1)["/a/b"]; after.OldestWrite+after.Probe+after.SinceWrite != 0 {
+		if after := f.sample(1)["/a/b"]; after.IsBusy || after.OldestWrite+after.Probe+after.SinceWrite != 0 {
 			t.Errorf("after the recovery: %+v", after)
 		}
 		if _, err := f.Stat("/a/b/" + probeFile); err == nil {

@@ -1,9 +1,10 @@
 // Package storewatch notices when a broker can no longer reach its object store (ADR 30).
 //
 // A request that fails or takes long proves little, because it may be large, invalid or canceled. It therefore only
-// starts a probe, which reads a key that does not exist. A store that is idle, or that responds to any request, is not
-// probed. Writes are also watched by themselves, because a store can refuse them and still serve reads. Their probe
-// writes one byte and deletes it again. A broker that makes no writes therefore never writes a probe.
+// starts a probe, which reads a key that does not exist. Any response prevents that probe.
+//
+// A store can refuse writes and still serve reads. A failed or late write therefore also starts a probe that writes one
+// byte and deletes it again. Only a response to a write prevents that probe. An idle store is not probed at all.
 //
 // Apache Kafka has no counterpart.
 package storewatch

@@ -101,6 +101,7 @@ func (c *Core) demote(now time.Time, f Finding) []metadata.Record {
 	if f.Cause == operations.CauseManual {
 		c.log.Info("Demoting a node", "node", f.Node, "cause", f.Cause)
 	} else {
+		d.LastFault = now
 		c.log.Warn("Demoting a node", "node", f.Node, "cause", f.Cause, "detail", f.Detail, "relapses", d.Relapses,
 			"hint", "check the node's machine; it returns after "+recoveryTime(d).String()+" without symptoms")
 	}

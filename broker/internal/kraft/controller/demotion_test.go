@@ -127,6 +127,12 @@ func TestManuallyDemotedBrokerReplacesASickLeader(t *testing.T) {
 	b.alterDemotion(2, false)
 	b.diagnoseSick(operations.CauseDisk, 1)
 	b.expectLeaders("2 [1 2]")
+
+	// The roles change when that broker is sick, and the other one has recovered.
+	b.runFor(2 * diagnosisLifetime)
+	b.diagnoseSick(operations.CauseDisk, 2)
+	b.runFor(time.Second)
+	b.expectLeaders("1 [1 2]")
 }
 
 func TestFirstReportOfACommonFaultDemotesNoNode(t *testing.T) {
@@ -314,6 +320,8 @@ func TestNodeThatWaitsForADemotedBrokerGetsAPendingAdmission(t *testing.T) {
 	b.runFor(2 * diagnosisLifetime)
 	ask(2, false, "2 pending=true")
 	ask(1, false, "2 pending=true")
+	b.runFor(stopRequestTimeout)
+	ask(1, false, "1 pending=true")
 	b.setISR(t, 0, "1", "2", "3")
 	ask(1, true, "1 pending=false")
 	b.setISR(t, 0, "1", "2")

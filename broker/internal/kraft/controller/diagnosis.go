@@ -71,7 +71,7 @@ func (c *Core) ApplyDiagnosis(now time.Time, d Diagnosis) Result {
 	for _, f := range d.Sick {
 		if current, isDemoted := c.image.Demotion(f.Node); isDemoted {
 			s.sickAt[f.Node] = now
-			records = append(records, c.refineCause(current, f)...)
+			records = append(records, c.refineDemotion(now, current, f)...)
 		} else if c.isMember(f.Node) {
 			suspects = append(suspects, f)
 		}
@@ -117,17 +117,26 @@ func describeSpared(f Finding, obstacle string) string {
 	return fmt.Sprintf("node %d is not demoted, because %s: %s", f.Node, obstacle, f.Detail)
 }
 
-// refineCause returns the record that names a hung disk as the cause of an automatic demotion, or nil. The other
-// brokers often notice the effects of such a disk before its own node does.
-func (c *Core) refineCause(current operations.Demotion, f Finding) []metadata.Record {
-	if f.Cause != operations.CauseDisk || current.Cause == f.Cause || current.Cause == operations.CauseManual {
+// refineDemotion returns the record that updates the demotion of a node which is sick now, or nil.
+//
+// The node must not be preferred to a demoted node without symptoms. A hung disk also replaces another automatic cause,
+// because the other brokers may notice its effects before its own node does.
+func (c *Core) refineDemotion(now time.Time, current operations.Demotion, f Finding) []metadata.Record {
+	next := current
+	isHealthier := func(id kafka.NodeID) bool { return !c.hasSymptoms(now, id) && c.image.Prefers(f.Node, id) }
+	if current.LastFault.IsZero() || slices.ContainsFunc(c.image.DemotedNodes(), isHealthier) {
+		next.LastFault = now
+	}
+	if f.Cause == operations.CauseDisk && current.Cause != f.Cause && current.Cause != operations.CauseManual {
+		c.log.Warn("A demoted node has a disk that hangs", "node", f.Node, "detail", f.Detail)
+		next.Cause = f.Cause
+		next.Subject = f.Subject
+		next.Detail = f.Detail
+	}
+	if next == current {
 		return nil
 	}
-	c.log.Warn("A demoted node has a disk that hangs", "node", f.Node, "detail", f.Detail)
-	current.Cause = f.Cause
-	current.Subject = f.Subject
-	current.Detail = f.Detail
-	return []metadata.Record{metadata.DemotionRecord(current)}
+	return []metadata.Record{metadata.DemotionRecord(next)}
 }
 
 // demotesAutomatically returns moldau.demotion.auto.enable.

@@ -24,6 +24,7 @@ import (
 //
 // The leaders keep a demoted broker out of the ISRs, so a node could wait for it forever. If nothing else is in the
 // way, the node gets a pending admission. The leaders then add the demoted broker, and a later request succeeds.
+// A pending admission ends after stopRequestTimeout without a request.
 
 const (
 	// admissionTimeout is how long an admitted node that has not come back keeps other nodes from stopping. It is
@@ -94,8 +95,9 @@ func (c *Core) MayStop(now time.Time, args operations.MayStopArgs) Result {
 		d.Notes = append(d.Notes, fmt.Sprintf("node %d is not a voter and has no replicas", id))
 		return Result{Response: d}
 	}
-	other := c.image.StopAdmission()
-	isAdmitted := other != nil && other.NodeID == id && !other.IsPending // The node may already be stopping.
+	current := c.image.StopAdmission()
+	isAdmitted := current != nil && current.NodeID == id && !current.IsPending // The node may already be stopping.
+	other := current
 	if other != nil && (other.NodeID == id || c.hasEnded(now, other)) {
 		other = nil
 	}
@@ -112,14 +114,18 @@ func (c *Core) MayStop(now time.Time, args operations.MayStopArgs) Result {
 	case args.DryRun:
 		return Result{Response: d}
 	case d.MayStop:
+		// Write the record even for a renewal. Its commit proves that this controller was still active when it decided.
 		c.log.Info("Admitting a node to stop", "node", id)
+		c.stops.admissionExpiry = now.Add(admissionTimeout)
 	case needsOnlyDemoted && len(d.Obstacles) == 1 && other == nil && !isAdmitted:
 		admission.IsPending = true
+		c.stops.admissionExpiry = now.Add(stopRequestTimeout)
+		if current != nil && *current == *admission {
+			return Result{Response: d}
+		}
 	default:
 		return Result{Response: d}
 	}
-	// Write the record even for a renewal. Its commit proves that this controller was still active when it decided.
-	c.stops.admissionExpiry = now.Add(admissionTimeout)
 	return Result{Records: []metadata.Record{metadata.StopAdmissionRecord(admission)}, Response: d}
 }
 

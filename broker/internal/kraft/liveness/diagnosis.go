@@ -181,7 +181,8 @@ func (d *diagnoser) findUnreachableListeners() {
 
 // excuseAppends closes the observations of followers that spend the time on their own appends. Clients decide how much
 // work these are, with the number and size of the batches, and with settings such as flush.messages and segment.ms. If
-// the disk or the CPU is at fault instead, the follower reports that itself.
+// the disk or the CPU is at fault instead, the follower reports that itself. A follower that has stalled for
+// longStallTime is not demoted either, but it leaves the leader's ISRs.
 func (d *diagnoser) excuseAppends() {
 	d.open = slices.DeleteFunc(d.open, func(o observation) bool {
 		waited := o.Latency
@@ -193,6 +194,10 @@ func (d *diagnoser) excuseAppends() {
 		own := d.reports[o.Node]
 		if own == nil || 2*own.AppendTime < waited {
 			return false
+		}
+		if o.Cause == operations.CauseReplication && o.Age >= longStallTime {
+			d.result.BrokenLinks = append(d.result.BrokenLinks,
+				controller.BrokenLink{Leader: o.observer, Follower: o.Node, Detail: o.String()})
 		}
 		d.result.Unexplained = append(d.result.Unexplained, fmt.Sprintf(
 			"%v; it is not demoted, because it is busy appending for %v", o, own.AppendTime.Round(time.Millisecond)))

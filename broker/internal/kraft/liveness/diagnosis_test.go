@@ -192,6 +192,10 @@ func TestDiagnosis(t *testing.T) {
 			e.stall(1, 3)
 			e.stall(2, 3)
 		}},
+		{"a follower that appends for too long", "link 1-3 healthy=false, 1 unexplained", func(e *evidence) {
+			e.reports[3].AppendTime = longStallTime
+			e.see(1, stalled, longStallTime, 3)
+		}},
 		{"a short append explains no stall", "3 replication", func(e *evidence) {
 			e.reports[3].AppendTime = stallTime / 3
 			e.seenByTwo(stalled)

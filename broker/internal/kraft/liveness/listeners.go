@@ -174,8 +174,8 @@ func hold(ctx context.Context, conn net.Conn) {
 	}
 }
 
-// symptoms returns the unreachable listeners in no particular order.
-func (w *listenerWatch) symptoms() (symptoms []Symptom) {
+// symptoms returns the unreachable listeners in no particular order, and reports whether any attempt has failed.
+func (w *listenerWatch) symptoms() (symptoms []Symptom, isFailing bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for e, since := range w.failingSince {
@@ -184,5 +184,5 @@ func (w *listenerWatch) symptoms() (symptoms []Symptom) {
 				Symptom{Cause: operations.CauseListener, Node: e.broker, Subject: e.listener, Age: age})
 		}
 	}
-	return symptoms
+	return symptoms, len(w.failingSince) > 0
 }

@@ -3,9 +3,11 @@ package liveness
 import (
 	"context"
 	"log/slog"
+	"math/rand/v2"
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"moldau.dev/moldau/broker/internal/base/diskwatch"
@@ -49,10 +51,13 @@ type Sampler struct {
 	// serving is done once the node has begun to stop.
 	serving     context.Context
 	stopServing context.CancelFunc
-	// Only the goroutine that takes the samples uses these histories.
-	disks     diskHistory
-	followers followerHistory
-	load      loadHistory
+	// hasNewBrokers is true from a call of NotifyBrokers until the next sample.
+	hasNewBrokers atomic.Bool
+	// Only the goroutine that takes the samples uses the following fields.
+	hasWitnesses bool
+	disks        diskHistory
+	followers    followerHistory
+	load         loadHistory
 
 	mu sync.Mutex // Guards latest. No other lock is acquired while it is held.
 	// latest holds the part of the report that is measured with each sample.
@@ -77,15 +82,21 @@ func (s *Sampler) Start(onSample func([]Symptom)) (stop func()) {
 	stopped := make(chan struct{})
 	var running sync.WaitGroup
 	running.Go(func() {
-		ticker := time.NewTicker(sampleInterval)
-		defer ticker.Stop()
+		timer := time.NewTimer(sampleInterval)
+		defer timer.Stop()
 		for {
 			select {
 			case <-stopped:
 				return
-			case due := <-ticker.C:
-				s.publish(s.sample(due))
+			case due := <-timer.C:
+				report, isIdle := s.sample(due)
+				s.publish(report)
 				onSample(s.Symptoms())
+				interval := sampleInterval
+				if isIdle {
+					interval = idleInterval
+				}
+				timer.Reset(interval - sampleJitter/2 + rand.N(sampleJitter))
 			}
 		}
 	})
@@ -100,20 +111,25 @@ func (s *Sampler) Start(onSample func([]Symptom)) (stop func()) {
 	}
 }
 
+// NotifyBrokers must be called at the start, and after each change of the brokers or the demotions. It does not block.
+func (s *Sampler) NotifyBrokers() { s.hasNewBrokers.Store(true) }
+
 // WatchOnlyDisks ends all other measurements. A node that is stopping needs to know only whether a disk hangs.
 func (s *Sampler) WatchOnlyDisks() { s.stopServing() }
 
-// sample takes the sample that was due at the given time.
-func (s *Sampler) sample(due time.Time) Report {
+// sample takes the sample that was due at the given time. It reports whether the next one can wait for idleInterval.
+func (s *Sampler) sample(due time.Time) (_ Report, isIdle bool) {
 	self, now := s.o.NodeID, time.Now()
 	disks := s.o.Disks.Sample()
 	symptoms := hungDisks(self, disks)
 	if s.serving.Err() != nil {
-		return Report{Symptoms: symptoms}
+		return Report{Symptoms: symptoms}, false
 	}
 	symptoms = append(symptoms, s.disks.advance(self, disks)...)
 	load := loadSample{at: now, used: cpus.Used(), delay: now.Sub(due)}
+	isIdle = load.delay < minStarvedDelay
 	for _, d := range disks {
+		isIdle = isIdle && !d.IsBusy && d.LongestWrite < minSlowLatency
 		load.written += d.Written
 		load.syncs += d.Syncs
 		load.writeTime = max(load.writeTime, d.LongestWrite)
@@ -121,10 +137,20 @@ func (s *Sampler) sample(due time.Time) Report {
 	if s.o.Followers != nil {
 		load.clientBytes = s.o.ClientBytes()
 		load.appendTime = s.o.AppendTime()
-		s.listeners.follow(s.serving, self, s.o.Image())
-		symptoms = slices.Concat(symptoms, s.listeners.symptoms(), s.followers.advance(s.o.Followers()))
+		if s.hasNewBrokers.Swap(false) {
+			image := s.o.Image()
+			s.listeners.follow(s.serving, self, image)
+			s.hasWitnesses = image.NumBrokers() > minWitnesses
+		}
+		followers := s.o.Followers()
+		unreachable, isFailing := s.listeners.symptoms()
+		symptoms = slices.Concat(symptoms, unreachable, s.followers.advance(followers))
+		isIdle = isIdle && len(followers) == 0 && !isFailing
 	}
-	symptoms = append(symptoms, s.load.advance(self, load)...)
+	// Late timers mean little without peers for comparison. A laptop delays them to save power.
+	if starved := s.load.advance(self, load); s.hasWitnesses {
+		symptoms = append(symptoms, starved...)
+	}
 	if s.o.Store != nil {
 		symptom := Symptom{Cause: operations.CauseStore, Node: self}
 		switch all, writes := s.o.Store.Sample(s.serving); {
@@ -139,7 +165,7 @@ func (s *Sampler) sample(due time.Time) Report {
 	}
 	report := s.load.summary()
 	report.Symptoms = symptoms
-	return report
+	return report, isIdle && len(symptoms) == 0 && report.Traffic == 0 && report.AppendTime == 0
 }
 
 func (s *Sampler) publish(r Report) {

@@ -17,6 +17,14 @@ import (
 // pause of the node's own process is not blamed on a disk or on another node.
 const sampleInterval = 500 * time.Millisecond
 
+// idleInterval replaces sampleInterval after a sample that has found no traffic and nothing suspicious. Waking up is
+// most of the cost of a sample.
+const idleInterval = 2 * sampleInterval
+
+// sampleJitter is the range over which the intervals vary. A CPU limit lets a process run once in each period of
+// 100 ms, so a fixed interval could always end just when the process may run.
+const sampleJitter = 100 * time.Millisecond
+
 const (
 	// stallTime is how long a disk or a follower must make no progress to have a symptom.
 	stallTime = 2500 * time.Millisecond
@@ -30,9 +38,10 @@ const (
 	// the latency of its peers, and slowFactor times its own usual latency.
 	minSlowLatency = 20 * time.Millisecond
 	slowFactor     = 10
-	// slowestLink is a rate in bytes per second that every healthy network reaches. The time that a response takes at
-	// this rate is added to minSlowLatency, because clients choose the size of the responses.
+	// slowestLink and slowestDisk are rates in bytes per second that every healthy network and page cache reach. The
+	// time that the data takes at this rate is added to minSlowLatency, because clients choose the size of the data.
 	slowestLink = 10 << 20
+	slowestDisk = 100 << 20
 	// A broker is starved if its timers are late by minStarvedDelay, although it uses less than maxStarvedCPUs.
 	minStarvedDelay = minSlowLatency
 	maxStarvedCPUs  = 0.1
@@ -88,7 +97,7 @@ func (s Symptom) Describe(observer kafka.NodeID) string {
 		return fmt.Sprintf("broker %d needs %v to replicate from broker %d, and the other followers need %v",
 			s.Node, latency, observer, s.PeerLatency.Round(10*time.Microsecond))
 	case operations.CauseCPU:
-		return fmt.Sprintf("node %d waits %v for a CPU, although it uses almost no CPU time", s.Node, latency)
+		return fmt.Sprintf("broker %d waits %v for a CPU, although it uses almost no CPU time", s.Node, latency)
 	case operations.CauseStore:
 		if s.Subject == storeWrites {
 			return fmt.Sprintf("broker %d has been unable to write to the object store for %v", s.Node, age)
@@ -262,11 +271,21 @@ func (h *latencyHistory) compare(sample int, peers time.Duration) {
 	}
 }
 
+func transferTime(size, bytesPerSecond int64) time.Duration {
+	return time.Duration(float64(size) / float64(bytesPerSecond) * float64(time.Second))
+}
+
 // diskHistory finds the slow disks of one node. It is a deterministic state machine. The zero value is ready to use.
 type diskHistory struct {
 	// sample counts the calls of advance.
 	sample int
-	disks  []latencyHistory
+	disks  []diskState
+}
+
+type diskState struct {
+	latencyHistory
+	// written is the value of the previous sample.
+	written int64
 }
 
 // advance adds one sample of the directories of the node self, which must always have the same order. It returns the
@@ -274,11 +293,12 @@ type diskHistory struct {
 func (h *diskHistory) advance(self kafka.NodeID, samples []diskwatch.Sample) (symptoms []Symptom) {
 	h.sample++
 	if h.disks == nil {
-		h.disks = make([]latencyHistory, len(samples))
+		h.disks = make([]diskState, len(samples))
 	}
 	for i, s := range samples {
 		disk := &h.disks[i]
-		disk.measure(h.sample, s.LongestWrite, 0)
+		disk.measure(h.sample, s.LongestWrite, transferTime(s.Written-disk.written, slowestDisk))
+		disk.written = s.Written
 		// The controller compares the disk with those of other nodes, so here it is compared only with its past.
 		if slow, ok := disk.judge(h.sample, time.Nanosecond); ok {
 			symptoms = append(symptoms, Symptom{
@@ -315,7 +335,7 @@ func (h *followerHistory) advance(samples []loadreport.Follower) (symptoms []Sym
 			h.followers[s.ID] = &followerState{}
 		}
 		isStalled[s.ID] = s.IsStalled
-		h.followers[s.ID].roundTrips.measure(h.sample, s.RoundTrip, time.Duration(s.Size)*time.Second/slowestLink)
+		h.followers[s.ID].roundTrips.measure(h.sample, s.RoundTrip, transferTime(s.Size, slowestLink))
 	}
 	recent := h.recentRoundTrips()
 	for id, f := range h.followers {

@@ -39,16 +39,21 @@ func TestDiskIsSlowBesideItsPast(t *testing.T) {
 	const ms = time.Millisecond
 	for name, test := range map[string]struct {
 		before, after time.Duration
+		size          int64
 		isSlow        bool
 	}{
-		"has become slow":      {ms, 100 * ms, true},
-		"was always slow":      {100 * ms, 100 * ms, false},
-		"is still fast enough": {ms / 100, 10 * ms, false},
+		"has become slow":      {ms, 100 * ms, 1 << 20, true},
+		"was always slow":      {100 * ms, 100 * ms, 1, false},
+		"is still fast enough": {ms / 100, 10 * ms, 1, false},
+		"gets large writes":    {ms, 100 * ms, 10 << 20, false},
 	} {
 		var h diskHistory
+		disk := diskwatch.Sample{Path: "/a"}
 		repeat := func(d, latency time.Duration) (symptoms []Symptom) {
 			for range d / sampleInterval {
-				symptoms = h.advance(1, []diskwatch.Sample{{Path: "/idle"}, {Path: "/a", LongestWrite: latency}})
+				disk.LongestWrite = latency
+				disk.Written += test.size
+				symptoms = h.advance(1, []diskwatch.Sample{{Path: "/idle"}, disk})
 			}
 			return symptoms
 		}
@@ -170,7 +175,7 @@ func runListenerTest(t *testing.T, test func(*testing.T, *listenerTest)) {
 func (w *listenerTest) expectAfter(d time.Duration, want int) {
 	w.t.Helper()
 	time.Sleep(d)
-	if got := w.symptoms(); len(got) != want {
+	if got, _ := w.symptoms(); len(got) != want {
 		w.t.Errorf("got %+v", got)
 	}
 }
