@@ -428,6 +428,23 @@ func TestUnloadFailsPendingOperations(t *testing.T) {
 	})
 }
 
+func TestFormerCoordinatorRespondsWhileItsLoopIsBlocked(t *testing.T) {
+	run(t, nil, func(f *fixture) {
+		unblock := make(chan struct{})
+		f.rt.Read(tp, func(*wordShard) { <-unblock }, func(error) {})
+		synctest.Wait()
+		f.resign(2)
+		if len(f.submit("a")) == 0 || len(f.rt.Partitions()) > 0 {
+			t.Error("operations still wait for the loop")
+		}
+		f.elect(3)
+		close(unblock)
+		synctest.Wait()
+		wantErr(t, f.write("b"), nil)
+		f.wantWords("b")
+	})
+}
+
 func TestReelectedCoordinatorDoesNotReloadItsState(t *testing.T) {
 	run(t, nil, func(f *fixture) {
 		f.elect(2)

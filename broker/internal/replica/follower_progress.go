@@ -92,13 +92,17 @@ func (m *Manager) SampleFollowers() (samples []loadreport.Follower) {
 		id, p := key.(kafka.NodeID), value.(*followerProgress)
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if p.hasFetched || m.now().Before(p.waitsUntil) {
-			delete(blocking, id)
-		}
+		s := loadreport.Follower{ID: id, IsStalled: blocking[id] && !p.hasFetched && !m.now().Before(p.waitsUntil)}
+		delete(blocking, id)
 		if p.roundTrips > 0 {
-			samples = append(samples, loadreport.Follower{
-				ID: id, RoundTrip: p.total / time.Duration(p.roundTrips), Size: p.totalSize / p.roundTrips,
-			})
+			s.RoundTrip = p.total / time.Duration(p.roundTrips)
+			s.Size = p.totalSize / p.roundTrips
+		} else if s.IsStalled && !p.sentAt.IsZero() {
+			s.RoundTrip = m.now().Sub(p.sentAt) // Otherwise the longest round trips would leave the fewest samples.
+			s.Size = p.sentSize
+		}
+		if s.IsStalled || s.RoundTrip > 0 {
+			samples = append(samples, s)
 		}
 		p.hasFetched = false
 		p.total = 0

@@ -63,9 +63,11 @@ type link struct{ leader, follower kafka.NodeID }
 // likely cause. The Result has no response.
 func (c *Core) ApplyDiagnosis(now time.Time, d Diagnosis) Result {
 	s := &c.demotions
+	suspectedBefore := s.suspectedSince
 	if now.Sub(s.diagnosedAt) >= diagnosisLifetime {
-		s.suspectedSince = nil
+		suspectedBefore = nil
 	}
+	s.suspectedSince = map[kafka.NodeID]time.Time{}
 	var suspects []Finding
 	var records []metadata.Record
 	for _, f := range d.Sick {
@@ -73,6 +75,7 @@ func (c *Core) ApplyDiagnosis(now time.Time, d Diagnosis) Result {
 			s.sickAt[f.Node] = now
 			records = append(records, c.refineDemotion(now, current, f)...)
 		} else if c.isMember(f.Node) {
+			s.suspectedSince[f.Node] = cmp.Or(suspectedBefore[f.Node], now)
 			suspects = append(suspects, f)
 		}
 	}
@@ -88,11 +91,21 @@ func (c *Core) ApplyDiagnosis(now time.Time, d Diagnosis) Result {
 		c.noteSymptoms(now, append(symptoms, d.Unexplained...))
 		return Result{Records: records}
 	}
-	var symptoms []string
-	suspectedSince := map[kafka.NodeID]time.Time{}
+	demotions, symptoms := c.withRecords(records...).demoteConfirmed(now, suspects)
+	records = append(records, demotions...)
+	c.noteSymptoms(now, append(symptoms, d.Unexplained...))
+	c.rememberBrokenLinks(now, d.BrokenLinks)
+	for _, l := range d.BrokenLinks {
+		records = append(records, c.withRecords(records...).bypass(l)...)
+	}
+	return Result{Records: records}
+}
+
+// demoteConfirmed returns the records that demote the nodes which have been suspected for confirmationTime. It also
+// returns a description of each other suspect.
+func (c *Core) demoteConfirmed(now time.Time, suspects []Finding) (records []metadata.Record, symptoms []string) {
 	for _, f := range suspects {
-		suspectedSince[f.Node] = cmp.Or(s.suspectedSince[f.Node], now)
-		if now.Sub(suspectedSince[f.Node]) < confirmationTime {
+		if now.Sub(c.demotions.suspectedSince[f.Node]) < confirmationTime {
 			symptoms = append(symptoms, f.Detail)
 			continue
 		}
@@ -104,13 +117,7 @@ func (c *Core) ApplyDiagnosis(now time.Time, d Diagnosis) Result {
 		records = append(records, room...)
 		records = append(records, c.withRecords(records...).demote(now, f)...)
 	}
-	s.suspectedSince = suspectedSince
-	c.noteSymptoms(now, append(symptoms, d.Unexplained...))
-	c.rememberBrokenLinks(now, d.BrokenLinks)
-	for _, l := range d.BrokenLinks {
-		records = append(records, c.withRecords(records...).bypass(l)...)
-	}
-	return Result{Records: records}
+	return records, symptoms
 }
 
 func describeSpared(f Finding, obstacle string) string {

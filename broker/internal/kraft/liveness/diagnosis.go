@@ -195,6 +195,9 @@ func (d *diagnoser) excuseAppends() {
 		if own == nil || 2*own.AppendTime < waited {
 			return false
 		}
+		if own.CPUs < maxStarvedCPUs && 2*own.Delay >= minStarvedDelay {
+			return false // The appends take long because the process does not get to run.
+		}
 		if o.Cause == operations.CauseReplication && o.Age >= longStallTime {
 			d.result.BrokenLinks = append(d.result.BrokenLinks,
 				controller.BrokenLink{Leader: o.observer, Follower: o.Node, Detail: o.String()})

@@ -187,6 +187,11 @@ func TestDiagnosis(t *testing.T) {
 			e.reports[3].AppendTime = minSlowLatency / 2
 			e.seenByTwo(slow)
 		}},
+		{"a slow follower that waits for a CPU while it appends", "3 slow", func(e *evidence) {
+			e.reports[3].AppendTime = minSlowLatency
+			e.reports[3].Delay = minStarvedDelay / 2
+			e.seenByTwo(slow)
+		}},
 		{"a stalled follower that is still appending", "2 unexplained", func(e *evidence) {
 			e.reports[3].AppendTime = brokenLinkTime / 2
 			e.stall(1, 3)

@@ -17,7 +17,6 @@ import (
 	"moldau.dev/moldau/internal/base/cpus"
 	"moldau.dev/moldau/internal/base/sorts"
 	"moldau.dev/moldau/internal/kafka"
-	"moldau.dev/moldau/internal/kafka/extension/operations"
 )
 
 // silentTime is how long a listener must have had no traffic to be in Report.SilentListeners.
@@ -152,16 +151,8 @@ func (s *Sampler) sample(due time.Time) (_ Report, isIdle bool) {
 		symptoms = append(symptoms, starved...)
 	}
 	if s.o.Store != nil {
-		symptom := Symptom{Cause: operations.CauseStore, Node: self}
-		switch all, writes := s.o.Store.Sample(s.serving); {
-		case all >= lostStoreTime:
-			symptom.Age = all
-			symptoms = append(symptoms, symptom)
-		case writes >= lostStoreTime:
-			symptom.Age = writes
-			symptom.Subject = storeWrites
-			symptoms = append(symptoms, symptom)
-		}
+		all, writes := s.o.Store.Sample(s.serving)
+		symptoms = append(symptoms, lostStore(self, all, writes)...)
 	}
 	report := s.load.summary()
 	report.Symptoms = symptoms

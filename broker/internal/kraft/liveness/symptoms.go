@@ -133,6 +133,18 @@ func hungDisks(self kafka.NodeID, samples []diskwatch.Sample) (symptoms []Sympto
 	return symptoms
 }
 
+// lostStore returns at most one symptom for the results of storewatch.Store.Sample on the broker self.
+func lostStore(self kafka.NodeID, unreachableFor, unwritableFor time.Duration) []Symptom {
+	switch {
+	case unreachableFor >= lostStoreTime:
+		return []Symptom{{Cause: operations.CauseStore, Node: self, Age: unreachableFor}}
+	case unwritableFor >= lostStoreTime:
+		return []Symptom{{Cause: operations.CauseStore, Node: self, Subject: storeWrites, Age: unwritableFor}}
+	default:
+		return nil
+	}
+}
+
 // slowness decides whether most samples have been slow for slowTime. A slow sample adds one to a score, up to
 // maxSlowScore, and a fast sample subtracts fastPenalty. There is a symptom if the score has been positive for
 // slowTime, and is at least minSlowScore. One of the last samples must have been slow, so that a symptom does not
