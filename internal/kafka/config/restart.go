@@ -11,9 +11,9 @@ var restartKeys = []Key{
 		Validator:  atLeast(0),
 		Importance: Medium,
 		MoldauOnly: true,
-		Doc: "How long a node that is told to stop keeps serving until the controller confirms that every partition " +
-			"keeps min.insync.replicas and the quorum keeps its majority. If 0, the node stops without asking, " +
-			"unless another broker is demoted. It then waits for at most 5 seconds.",
+		Doc: "How long a stopping node keeps serving until the controller confirms that every partition keeps " +
+			"min.insync.replicas and the quorum keeps its majority. If 0, the node does not wait, or at most 5 " +
+			"seconds if another broker is demoted.",
 	},
 	{
 		Name:       "moldau.readiness.catch.up.timeout.ms",
