@@ -139,10 +139,11 @@ func (s *scope) windowTest(conditions []syntax.Expr) WindowTest {
 
 func (s *scope) lookup(name string, index Index, keys []keyPattern, isTooOld WindowTest, scan *operator) *operator {
 	m, keyColumns := &s.plan.meter, s.keyColumns()
+	endColumn := s.find(&syntax.ColumnRef{Name: "WINDOWEND"})
 	return &operator{label: fmt.Sprintf("Lookup %s (keys: %d)", name, len(keys)), run: func(yield consumer) error {
 		memory := m.account("a key lookup")
 		defer memory.release()
-		seen, missing := keySet{}, keySet{}
+		seen, missing := keySet{}, map[string]NeedsScan{}
 		counted := func(row []any) error {
 			if err := m.spend(1); err != nil {
 				return err
@@ -161,24 +162,20 @@ func (s *scope) lookup(name string, index Index, keys []keyPattern, isTooOld Win
 			if !isNew || slices.Contains(key, nil) {
 				continue
 			}
-			err = ErrNeedsScan
-			if len(missing) == 0 {
-				err = index.Lookup(m.ctx, key, isTooOld, counted)
-			}
-			if errors.Is(err, ErrNeedsScan) {
-				_, err = missing.add(appendKey(nil, key), memory)
-			}
-			if err != nil {
+			err = index.Lookup(m.ctx, key, isTooOld, counted)
+			if gap, ok := errors.AsType[NeedsScan](err); ok {
+				missing[string(appendKey(nil, key))] = gap
+			} else if err != nil {
 				return err
 			}
 		}
-		return scanFor(missing, keyColumns, scan, yield)
+		return scanFor(missing, keyColumns, endColumn, scan, yield)
 	}}
 }
 
-// scanFor yields the rows of a scan that have one of some keys.
-func scanFor(keys keySet, keyColumns []int, scan *operator, yield consumer) error {
-	if len(keys) == 0 {
+// scanFor yields the rows of a scan that an index lacks. endColumn is the position of WINDOWEND, or negative.
+func scanFor(missing map[string]NeedsScan, keyColumns []int, endColumn int, scan *operator, yield consumer) error {
+	if len(missing) == 0 {
 		return nil
 	}
 	key := make([]any, len(keyColumns))
@@ -186,7 +183,11 @@ func scanFor(keys keySet, keyColumns []int, scan *operator, yield consumer) erro
 		for i, column := range keyColumns {
 			key[i] = row[column]
 		}
-		if _, isWanted := keys[string(appendKey(nil, key))]; !isWanted {
+		var end int64
+		if endColumn >= 0 {
+			end, _ = row[endColumn].(int64)
+		}
+		if gap, isWanted := missing[string(appendKey(nil, key))]; !isWanted || end > gap.LastWindowEnd {
 			return nil
 		}
 		return yield(row)
@@ -325,6 +326,10 @@ func (x keyExtractor) withValues(part int, values []expr.Compiled) []keyPattern 
 			// Drivers pass a number as a wider type or as text. If the cast rounds it, no key equals it, and the filter
 			// removes the row that is found. A DOUBLE can equal several keys.
 			converted, err = expr.Cast(value, keyType)
+			_, isConstant := value.Constant()
+			if _, fits := converted.Constant(); err == nil && isConstant && value.Type.IsNumeric() && !fits {
+				converted = expr.Constant(keyType, nil) // No key is that large.
+			}
 		}
 		if err != nil {
 			return x.anyKey()

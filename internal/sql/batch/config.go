@@ -12,7 +12,6 @@ package batch
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"moldau.dev/moldau/internal/sql/api"
@@ -38,12 +37,17 @@ type Index interface {
 	// Lookup is like Scan for the rows of one key. A windowed table has several such rows. The key has a value for each
 	// column with the role catalog.Key. Each value has the type of its column and is not NULL.
 	//
-	// If the index may lack rows that the query needs, Lookup yields nothing and returns ErrNeedsScan.
+	// If the index may lack rows that the query needs, Lookup yields the others and returns NeedsScan.
 	Lookup(ctx context.Context, key []any, isTooOld WindowTest, yield func(row []any) error) error
 }
 
-// ErrNeedsScan makes a query scan an Index once for all its remaining keys.
-var ErrNeedsScan = errors.New("the index may lack rows")
+// NeedsScan is an error that makes a query find the rows of a key with a scan. One scan serves all such keys.
+type NeedsScan struct {
+	// LastWindowEnd is the highest WINDOWEND of those rows. It is math.MaxInt64 for all rows of the key.
+	LastWindowEnd int64
+}
+
+func (NeedsScan) Error() string { return "the index may lack rows" }
 
 // WindowTest reports whether a query needs no window whose WINDOWSTART and WINDOWEND are at most those of a row.
 type WindowTest func(row []any) bool

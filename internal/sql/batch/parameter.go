@@ -70,6 +70,8 @@ func (s *scope) inferParameters(e syntax.Expr) error {
 	case *syntax.Binary:
 		if e.Op == syntax.OpAnd || e.Op == syntax.OpOr {
 			s.plan.expect(types.Boolean, e.Left, e.Right)
+		} else if e.Op == syntax.OpMul || e.Op == syntax.OpDiv {
+			return cmp.Or(s.inferFactor(e.Left, e.Right), s.inferFactor(e.Right, e.Left))
 		} else if e.Op != syntax.OpConcat {
 			return s.inferAlike(e.Left, e.Right)
 		}
@@ -111,6 +113,19 @@ func (s *scope) inferFrom(known, target syntax.Expr, derive func(*types.Type) *t
 		s.plan.expect(derive(t), target)
 	}
 	return err
+}
+
+// inferFactor is like inferAlike for two factors, except that an INTERVAL is multiplied by a number.
+func (s *scope) inferFactor(known, target syntax.Expr) error {
+	if s.plan.isUntyped(known) {
+		return nil
+	}
+	return s.inferFrom(known, target, func(t *types.Type) *types.Type {
+		if t.Kind == types.IntervalKind {
+			return types.Double
+		}
+		return t
+	})
 }
 
 // inferAlike assigns the type of the first other operand to the parameters among operands.

@@ -177,8 +177,11 @@ func (p *proposal) replaceQuery(q *definitions.Query, next definitions.Version, 
 			}
 		}
 	}
+	// The statement of a version from release 0.3 now has another plan, but must still cancel a replacement.
+	cancelsForOldVersion := q.Replacement != nil && next.Statement == q.Current.Statement &&
+		q.Current.Plan.IsLegacy() && !next.IsEquivalent(&q.Replacement.Next)
 	switch {
-	case next.IsEquivalent(&q.Current):
+	case next.IsEquivalent(&q.Current), cancelsForOldVersion && !next.Plan.IsLegacy():
 		// The version keeps its creator, who may be a deleted user with the same name.
 		if _, err := p.call.engine.accessOf(creatorOf(&q.Current)).grantVersion(p.call.ctx, &q.Current); err != nil {
 			return err
@@ -227,7 +230,9 @@ func (p *proposal) checkReplacement(q *definitions.Query, next *definitions.Vers
 			if !slices.ContainsFunc(sink.Columns, func(c catalog.Column) bool {
 				return c.Name == column.Name && c.Role == column.Role && c.Type.Equal(column.Type)
 			}) {
-				return reject(fmt.Sprintf("column %s would change for %s", column.Name, p.call.nameQueries(dependents)))
+				return types.ErrInvalid.Errorf("cannot replace %s, because column %s would change for %s",
+					sink.Name, column.Name, p.call.nameQueries(dependents)).
+					WithHint("keep the column and cast it to %s, or create the new version under another name", column.Type)
 			}
 		}
 	}

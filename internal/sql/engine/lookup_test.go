@@ -5,6 +5,10 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"moldau.dev/moldau/internal/base/must"
 )
 
 func TestLookupOfWindowsEqualsScan(t *testing.T) {
@@ -42,5 +46,34 @@ func TestLookupOfWindowsEqualsScan(t *testing.T) {
 		a.stop()
 		b.with(tableScanProperty, "false").awaitRows(recent, "9")
 		b.want(lookup, "15")
+	})
+}
+
+func TestLookupHasTheOpenWindowsThatTheTopicHasLost(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		a := f.start("a")
+		a.exec(createOrders, "CREATE TABLE minutes AS SELECT item, SUM(n) AS n FROM orders "+
+			"WINDOW TUMBLING (SIZE 1 MINUTE, GRACE PERIOD 5 SECONDS, RETENTION 1 HOUR) GROUP BY item")
+		insert := func(age time.Duration, n int) {
+			a.exec(fmt.Sprintf("INSERT INTO orders (ROWTIME, id, item, n) VALUES (%d, 'k', 'tea', %d)",
+				time.Now().Add(-age).UnixMilli(), n))
+		}
+		const lookup = "SELECT SUM(n) FROM minutes WHERE item = 'tea'"
+		insert(3*time.Hour, 1)
+		a.awaitRows(lookup, "1")
+
+		// Another node knows that no window has expired yet.
+		b := f.start("b")
+		a.stop()
+		a = b
+		a.with(tableScanProperty, "false").awaitRows(lookup, "1")
+
+		insert(0, 2)
+		a.awaitRows("SELECT SUM(n) FROM minutes", "3")
+		a.awaitRows(lookup, "3")
+		admin := kadm.NewClient(f.client)
+		ends := must.Get(admin.ListEndOffsets(t.Context(), "MINUTES"))(t)
+		must.OK(t, must.Get(admin.DeleteRecords(t.Context(), ends.Offsets()))(t).Error())
+		a.awaitRows(lookup, "2")
 	})
 }

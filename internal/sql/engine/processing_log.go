@@ -127,8 +127,9 @@ func (w *logWriter) flush(ctx context.Context, timeout time.Duration) time.Durat
 
 func (w *logWriter) write(ctx context.Context, values [][]byte) (err error) {
 	e, topic := w.engine, w.engine.config.logTopic()
-	// If the query reads the log, even through other queries, each entry could cause another one.
-	if state, _ := e.definitions.Current(); state.Reaches([]string{topic}, w.job.Inputs()) {
+	// If the query reads the log, each entry could cause another one. A query further downstream must still write its
+	// entries, or any user who can write to its input could suppress them. The rate limit bounds such a loop.
+	if slices.Contains(w.job.Inputs(), topic) {
 		return nil
 	}
 	if w.client == nil {

@@ -205,15 +205,16 @@ func TestQueryContinuesWhileTheProcessingLogRejectsEntries(t *testing.T) {
 	})
 }
 
-func TestQueriesThatReadTheProcessingLogDoNotFeedIt(t *testing.T) {
+func TestQueryThatReadsTheProcessingLogDoesNotFeedIt(t *testing.T) {
 	withFixture(t, func(_ *testing.T, f *fixture) {
 		a := f.start("a")
 		a.exec(createOrders, createCopy)
-		first := a.exec("CREATE STREAM one AS SELECT reason, row_count / 0 AS x FROM ksql_processing_log").QueryID
-		second := a.exec("CREATE STREAM two AS SELECT LEN(reason) / 0 FROM one").QueryID
+		id := a.exec("CREATE STREAM one AS SELECT reason, row_count / 0 AS x FROM ksql_processing_log").QueryID
+		// This query must not suppress the entries of the queries that read orders.
+		a.exec("INSERT INTO orders SELECT reason AS item, 1 AS n FROM ksql_processing_log WHERE 1 = 0 PARTITION BY error")
 		f.write("orders", "1", "bad")
-		f.await("1 1", func() string { return fmt.Sprint(a.query(first).Failed, a.query(second).Failed) })
-		a.exec("PAUSE "+first, "PAUSE "+second) // A query writes its last entries before it stops.
+		f.await("1", func() string { return fmt.Sprint(a.query(id).Failed) })
+		a.exec("PAUSE " + id) // A query writes its last entries before it stops.
 		a.want(selectValues, "undecodable bad")
 	})
 }

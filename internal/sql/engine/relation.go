@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -287,8 +288,8 @@ func (r *topicRelation) withState() *stateRelation {
 func (r *stateRelation) Lookup(
 	ctx context.Context, key []any, isTooOld batch.WindowTest, yield func([]any) error,
 ) error {
-	if r.topic != nil { // After one scan, later keys do not wait for the state again.
-		return batch.ErrNeedsScan
+	if r.isUrgent { // Later keys do not wait for the state again.
+		return batch.NeedsScan{LastWindowEnd: math.MaxInt64}
 	}
 	entries, err := r.lookUpState(ctx, key)
 	var rows []planner.StateRow
@@ -298,9 +299,13 @@ func (r *stateRelation) Lookup(
 	start, end, hasExpired := r.state.LastExpired(entries)
 	lacksWindows := hasExpired && !isTooOld(r.arrange(make([]any, len(r.source.Columns)), 0, start, end))
 	switch mayScan := r.query.call.settings.mayScanTables; {
-	case mayScan && (err != nil || lacksWindows):
-		r.isUrgent = err != nil
-		return batch.ErrNeedsScan
+	case mayScan && err != nil:
+		r.isUrgent = true
+		return batch.NeedsScan{LastWindowEnd: math.MaxInt64}
+	case mayScan && lacksWindows:
+		// The other windows come from the state, because the topic's retention may have removed an open window.
+		rows = slices.DeleteFunc(rows, func(row planner.StateRow) bool { return row.WindowEnd <= end })
+		err = batch.NeedsScan{LastWindowEnd: end}
 	case err != nil, lacksWindows && start == math.MaxInt64:
 		// The cause can quote a row of a source that the user may not read.
 		return types.ErrUnavailable.Errorf("the state of table %s is unavailable", r.source.Name).
@@ -314,7 +319,7 @@ func (r *stateRelation) Lookup(
 			return err
 		}
 	}
-	return nil
+	return err
 }
 
 func (r *stateRelation) lookUpState(ctx context.Context, key []any) ([]task.Entry, error) {

@@ -28,22 +28,20 @@ func (c compiler) unary(e *syntax.Unary) (Compiled, error) {
 	case e.Op == syntax.OpAdd:
 		return x, nil
 	default:
-		return combine(x.Type, negative, x), nil
+		return apply(&function.Call{Type: x.Type, Eval: negative}, x), nil
 	}
 }
 
-func negative(a function.Args) any {
+func negative(_ *function.Budget, a function.Args) (any, error) {
 	switch v := a[0].(type) {
 	case int32:
-		return -v
+		return function.CheckedInteger('-', 0, v)
 	case int64:
-		return -v
+		return function.CheckedInteger('-', 0, v)
 	case float64:
-		return -v
-	case decimal.Decimal:
-		return v.Neg()
+		return -v, nil
 	}
-	return nil
+	return a[0].(decimal.Decimal).Neg(), nil
 }
 
 func (c compiler) binary(e *syntax.Binary) (Compiled, error) {
@@ -110,10 +108,8 @@ func (c compiler) arithmetic(e *syntax.Binary, operands []Compiled) (Compiled, e
 	case t.Kind == types.BigintKind:
 		return strict(t, operands, integerOperator[int64](e)), nil
 	case e.Op == syntax.OpBitAnd:
-	case t.Kind == types.DoubleKind && e.Op == syntax.OpMod:
-		return strict(t, operands, func(x, y float64) (any, error) { return math.Mod(x, y), nil }), nil
 	case t.Kind == types.DoubleKind:
-		return strict(t, operands, basicOperator[float64](e.Op)), nil
+		return strict(t, operands, doubleOperator(e.Op)), nil
 	case t.Kind == types.DecimalKind && left.Type.IsNumeric() && right.Type.IsNumeric():
 		return decimalArithmetic(e, left, right) // The type of the result depends on the original types.
 	case t.Kind == types.DecimalKind:
@@ -139,35 +135,36 @@ func strict[T any](t *types.Type, operands []Compiled, operator func(x, y T) (an
 	}, operands...)
 }
 
-func basicOperator[N int32 | int64 | float64](op syntax.Op) func(x, y N) (any, error) {
+func doubleOperator(op syntax.Op) func(x, y float64) (any, error) {
 	switch op {
 	case syntax.OpAdd:
-		return func(x, y N) (any, error) { return x + y, nil }
+		return func(x, y float64) (any, error) { return x + y, nil }
 	case syntax.OpSub:
-		return func(x, y N) (any, error) { return x - y, nil }
+		return func(x, y float64) (any, error) { return x - y, nil }
 	case syntax.OpMul:
-		return func(x, y N) (any, error) { return x * y, nil }
+		return func(x, y float64) (any, error) { return x * y, nil }
+	case syntax.OpMod:
+		return func(x, y float64) (any, error) { return math.Mod(x, y), nil }
 	}
-	return func(x, y N) (any, error) { return x / y, nil }
+	return func(x, y float64) (any, error) { return x / y, nil }
 }
 
-// integerOperator returns an operator that wraps around on overflow, as in ksqlDB.
+// integerOperator returns an operator that fails if the result does not fit.
+//
+// Differs from ksqlDB: integer arithmetic, ABS, ROUND and CAST fail if the result does not fit its type. In ksqlDB, the
+// product of two INTEGER values such as 3000 and 999900 silently wraps around to a negative number.
 func integerOperator[N int32 | int64](e *syntax.Binary) func(x, y N) (any, error) {
-	switch e.Op {
-	case syntax.OpBitAnd:
+	op := e.Op[0]
+	if e.Op == syntax.OpBitAnd {
 		return func(x, y N) (any, error) { return x & y, nil }
-	case syntax.OpDiv, syntax.OpMod:
-		return func(x, y N) (any, error) {
-			switch {
-			case y == 0:
-				return nil, divisionByZero(e)
-			case e.Op == syntax.OpMod:
-				return x % y, nil
-			}
-			return x / y, nil
-		}
 	}
-	return basicOperator[N](e.Op)
+	return func(x, y N) (any, error) {
+		result, err := function.CheckedInteger(op, x, y)
+		if err != nil {
+			return nil, locate(e, err)
+		}
+		return result, nil
+	}
 }
 
 func divisionByZero(e syntax.Node) error { return locate(e, function.DivisionByZero()) }

@@ -58,7 +58,7 @@ func newCodec(p Part, registry *Registry, options codecOptions) (_ *Codec, err e
 	if err := p.checkColumns(); err != nil {
 		return nil, err
 	}
-	c := &Codec{part: p, isUnwrapped: p.isUnwrapped()}
+	c := &Codec{part: p, isUnwrapped: p.IsUnwrapped()}
 	switch name := p.Format.Name; {
 	case len(p.Columns) == 0:
 	case name == JSON:

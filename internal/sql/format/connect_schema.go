@@ -29,7 +29,7 @@ const (
 // Language returns the schema language of a format that has one, with the part's settings.
 func (p Part) Language() confluent.Language {
 	switch nulls := p.Format.NullRepresentation; {
-	case p.isProtobuf():
+	case p.IsProtobuf():
 		return confluent.Language{
 			Type: schema.Protobuf, UsesOptional: nulls == "OPTIONAL", UsesWrappers: nulls == "WRAPPER",
 		}
@@ -53,11 +53,11 @@ func (p Part) Schema() (*schema.Schema, error) {
 
 func (p Part) connectSchema() *connect.Schema {
 	s := connectSchemaOf(p.rootType())
-	s.Optional = p.Format.Name == JSONSR && p.isUnwrapped()
+	s.Optional = p.Format.Name == JSONSR && p.IsUnwrapped()
 	switch {
 	case p.Format.Name == Avro:
 		setAvroNames(s, cmp.Or(p.Format.SchemaName, p.defaultAvroName()))
-	case p.isProtobuf() && !strings.HasPrefix(p.Format.SchemaName, "ConnectDefault"):
+	case p.IsProtobuf() && !strings.HasPrefix(p.Format.SchemaName, "ConnectDefault"):
 		// The generator assigns the names with this prefix itself.
 		s.Name = p.Format.SchemaName
 	}

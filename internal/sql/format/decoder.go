@@ -47,8 +47,6 @@ type Decoder struct {
 	warning       firstWarning
 	// unmaskedKey decodes the keys for KeyIdentity.
 	unmaskedKey *Codec
-	// keySchema is the schema ID or the schema in the first key of a table, or nil.
-	keySchema atomic.Pointer[string]
 }
 
 // partDecoder decodes a key or value into its columns of a row.

@@ -114,7 +114,8 @@ func (p Part) features() Features {
 	return features
 }
 
-func (p Part) isProtobuf() bool { return p.Format.Name == Protobuf || p.Format.Name == ProtobufNoSR }
+// IsProtobuf reports whether the format is PROTOBUF or PROTOBUF_NOSR.
+func (p Part) IsProtobuf() bool { return p.Format.Name == Protobuf || p.Format.Name == ProtobufNoSR }
 
 // unwrapsSingle reports whether a single column is encoded as a bare value.
 func (p Part) unwrapsSingle() bool {
@@ -122,11 +123,12 @@ func (p Part) unwrapsSingle() bool {
 	return p.Format.Name == Kafka || f.CanWrap && f.CanUnwrap && (p.IsKey || p.Format.IsUnwrapped)
 }
 
-func (p Part) isUnwrapped() bool { return len(p.Columns) == 1 && p.unwrapsSingle() }
+// IsUnwrapped reports whether the part has one column, which is written as a bare value.
+func (p Part) IsUnwrapped() bool { return len(p.Columns) == 1 && p.unwrapsSingle() }
 
 // rootType returns the type of the value that the bytes encode.
 func (p Part) rootType() *types.Type {
-	if p.isUnwrapped() {
+	if p.IsUnwrapped() {
 		return p.Columns[0].Type
 	}
 	return types.Struct(p.Columns...)
@@ -145,9 +147,9 @@ func (p Part) checkProperties() error {
 		property = p.property("TIME_ENCODING")
 	case f.SchemaID != 0 && !features.HasSchema:
 		property = p.property("SCHEMA_ID")
-	case f.SchemaName != "" && !features.HasSchema && !p.isProtobuf():
+	case f.SchemaName != "" && !features.HasSchema && !p.IsProtobuf():
 		property = p.property("SCHEMA_FULL_NAME")
-	case f.NullRepresentation != "" && !p.isProtobuf():
+	case f.NullRepresentation != "" && !p.IsProtobuf():
 		property = p.property("PROTOBUF_NULLABLE_REPRESENTATION")
 	case f.IsUnwrapped && !p.IsKey && !features.CanUnwrap:
 		property = "WRAP_SINGLE_VALUE=false"

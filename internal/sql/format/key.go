@@ -1,15 +1,12 @@
 package format
 
 import (
-	"bytes"
 	"errors"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"moldau.dev/moldau/internal/schema"
 	"moldau.dev/moldau/internal/schema/row/rowconnect"
-	"moldau.dev/moldau/internal/sql/catalog"
 	"moldau.dev/moldau/internal/sql/types"
 	"moldau.dev/moldau/internal/streams/task"
 )
@@ -56,22 +53,7 @@ func isDouble(column types.Field) bool { return column.Type.Kind == types.Double
 // checkKey warns of a key that has been decoded, but may not mean what the user expects.
 func (d *Decoder) checkKey(key []byte) {
 	part := &d.key.codec.part
-	isEnvelope := rowconnect.MayBeEnvelope(key)
-	if part.Format.Name == Kafka && isEnvelope {
+	if part.Format.Name == Kafka && rowconnect.MayBeEnvelope(key) {
 		d.warning.add(envelopeKeyWarning, part.Columns[0].Name)
-	}
-	if d.source.Kind != catalog.Table || d.source.Partitions < 2 || d.source.IsDerived {
-		return
-	}
-	var keySchema []byte
-	if _, payload, hasID := schema.ReadID(key); hasID && d.key.idHeader != "" {
-		keySchema = key[:len(key)-len(payload)]
-	} else if end := bytes.LastIndex(key, []byte(`"payload"`)); isEnvelope && end > 0 {
-		keySchema = key[:end]
-	}
-	if first := d.keySchema.Load(); first == nil {
-		d.keySchema.Store(new(string(keySchema)))
-	} else if *first != string(keySchema) {
-		d.warning.add(keySchemasWarning, d.source.Name)
 	}
 }

@@ -92,11 +92,11 @@ func (p Part) warningsOfFinerTimes(s *connect.Schema) []string {
 	names := slices.Compact(slices.Sorted(slices.Values(p.finerTimes(nil, s, p.name()))))
 	var consequence string
 	switch {
-	case len(names) == 0, p.IsKey && !p.isProtobuf():
+	case len(names) == 0, p.IsKey && !p.IsProtobuf():
 		return nil
 	case p.IsKey:
 		consequence = " Keys that differ only in those digits are the same key in SQL."
-	case !p.isProtobuf():
+	case !p.IsProtobuf():
 		consequence = " To keep all digits, declare such a column as STRING."
 	}
 	const warning = "SQL cuts times off after the milliseconds, but topic %s may have finer ones in %.300s.%s"
@@ -108,7 +108,7 @@ func (p Part) warningsOfFinerTimes(s *connect.Schema) []string {
 func (p Part) finerTimes(names []string, s *connect.Schema, name string) []string {
 	t := rowconnect.Logical(s)
 	if t != nil && s.Type != connect.TypeString && t.Unit != 0 && !t.IsOpen &&
-		(t.Unit < time.Millisecond || p.isProtobuf()) {
+		(t.Unit < time.Millisecond || p.IsProtobuf()) {
 		return append(names, name)
 	}
 	if s.Elem != nil {

@@ -12,7 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"moldau.dev/moldau/internal/base/must"
-	"moldau.dev/moldau/internal/schema"
 	"moldau.dev/moldau/internal/schema/serde"
 	"moldau.dev/moldau/internal/sql/catalog"
 	"moldau.dev/moldau/internal/sql/sandbox/memregistry"
@@ -280,15 +279,6 @@ func TestKeyIdentityIgnoresTheMaskAndTheEncoding(t *testing.T) {
 	if first != identity(`{"ssn":"x", "a":1}`) || first == identity(`{"a":1,"ssn":"y"}`) || identity("null") != "" {
 		t.Errorf("the identity %q is wrong", first)
 	}
-
-	decoder = must.Get(NewDecoder(source, nil, nil))(t)
-	for i, name := range []string{"old", "old", "new"} {
-		key := `{"schema":{"type":"struct","name":"` + name + `","fields":[]},"payload":{}}`
-		meta := must.Get(decoder.Decode(kgo.KeyStringRecord(key, `{"v":1}`), make([]any, 2)))(t)
-		if strings.Contains(string(meta.Warning), "several schemas") != (i == 2) {
-			t.Errorf("record %d has the warning %q", i, meta.Warning)
-		}
-	}
 }
 
 func TestFormatsOfJSONSchema(t *testing.T) {
@@ -314,25 +304,6 @@ func TestFormatsOfJSONSchema(t *testing.T) {
 		}
 		if !slices.Contains(row, any(types.TimestampValue(1000))) {
 			t.Errorf("%s: got %v", document, row)
-		}
-	}
-}
-
-func TestChangeOfAKeySchemaInAHeaderCausesAWarning(t *testing.T) {
-	r := new(memregistry.Registry)
-	for _, text := range []string{`"int"`, `{"type":"int","doc":"new"}`} {
-		r.Register(memregistry.Version{Subject: "t-key", Type: Avro, Text: text})
-	}
-	source := sourceOf(part(JSON, "V", types.Integer))
-	source.Kind, source.Partitions, source.KeyFormat = catalog.Table, 2, catalog.Format{Name: Avro, IsUnwrapped: true}
-	source.Columns = append(source.Columns, catalog.Column{Name: "K", Type: types.Integer, Role: catalog.Key})
-	decoder := must.Get(NewDecoder(source, NewRegistry(t.Context(), r.Send), nil))(t)
-	for i, id := range []int32{1, 1, 2} {
-		record := kgo.KeyStringRecord("\x02", `{"v":1}`)
-		record.Headers = []kgo.RecordHeader{{Key: schema.KeyIDHeader, Value: schema.AppendID(nil, id)}}
-		meta := must.Get(decoder.Decode(record, make([]any, 2)))(t)
-		if strings.Contains(string(meta.Warning), "several schemas") != (i == 2) {
-			t.Errorf("record %d has the warning %q", i, meta.Warning)
 		}
 	}
 }

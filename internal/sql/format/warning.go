@@ -22,8 +22,6 @@ const (
 		"the case, use LOWER."
 	envelopeKeyWarning = "The keys of %s contain a schema of Kafka Connect, so the column %.200s has JSON text " +
 		"instead of the key. Set KEY_FORMAT='JSON'."
-	keySchemasWarning = "The keys of %s have several schemas, so the producer may have sent one key to several " +
-		"partitions. Table %.200s may then use an old version of a row. Write the rows to a new topic."
 )
 
 // firstWarning holds the first warning of the codecs of one Decoder. It is safe for concurrent use.

@@ -2,7 +2,6 @@ package function
 
 import (
 	"math"
-	"math/big"
 	"strconv"
 	"strings"
 
@@ -156,18 +155,12 @@ func castScalar(from, to *types.Type) Conversion {
 	return nil
 }
 
-// numberConversion follows Java: a DOUBLE that is too large for an integer saturates, and other numbers wrap around.
 func numberConversion(to *types.Type) Conversion {
 	switch to.Kind {
 	case types.IntegerKind:
-		return func(v any) (any, error) {
-			if f, ok := v.(float64); ok {
-				return int32(min(max(saturate(f), math.MinInt32), math.MaxInt32)), nil
-			}
-			return int32(toBigint(v)), nil
-		}
+		return toInteger[int32]
 	case types.BigintKind:
-		return func(v any) (any, error) { return toBigint(v), nil }
+		return toInteger[int64]
 	case types.DoubleKind:
 		return func(v any) (any, error) {
 			if d, ok := v.(decimal.Decimal); ok {
@@ -184,15 +177,29 @@ func numberConversion(to *types.Type) Conversion {
 	}
 }
 
-func toBigint(v any) int64 {
-	switch v := v.(type) {
-	case int32:
-		return int64(v)
+// toInteger drops the fraction of a number. It fails if the result does not fit.
+func toInteger[N int32 | int64](v any) (any, error) {
+	var n int64
+	fits := true
+	switch x := v.(type) {
 	case float64:
-		return saturate(v)
+		n, fits = int64(x), x >= math.MinInt64 && x < math.MaxInt64
 	case decimal.Decimal:
-		low := new(big.Int).SetUint64(math.MaxUint64)
-		return int64(low.And(low, v.BigInt()).Uint64())
+		whole := x.BigInt()
+		n, fits = whole.Int64(), whole.IsInt64()
+	default:
+		n = toBigint(v)
+	}
+	if !fits || int64(N(n)) != n {
+		return nil, integerOutOfRange()
+	}
+	return N(n), nil
+}
+
+// toBigint widens an INTEGER or a BIGINT.
+func toBigint(v any) int64 {
+	if n, ok := v.(int32); ok {
+		return int64(n)
 	}
 	return v.(int64)
 }

@@ -14,7 +14,7 @@ import (
 func mathFunctions() []*Function {
 	return []*Function{
 		define("ABS", "Returns the absolute value.", `ABS(-1.50)`, `1.50`,
-			simple("x INTEGER -> INTEGER", abs[int32]), simple("x BIGINT -> BIGINT", abs[int64]),
+			fallible("x INTEGER -> INTEGER", checkedAbs[int32]), fallible("x BIGINT -> BIGINT", checkedAbs[int64]),
 			simple("x DECIMAL -> DECIMAL", func(a Args) any { return a.decimal(0).Abs() }), mapDouble(math.Abs)),
 		define("SIGN", "Returns -1 for a negative number, 1 for a positive one, and otherwise 0.", `SIGN(-8)`, `-1`,
 			simple("x DOUBLE -> INTEGER", func(a Args) any {
@@ -93,8 +93,6 @@ func mapDouble(f func(float64) float64) Variant {
 	return simple("x DOUBLE -> DOUBLE", func(a Args) any { return f(a.float(0)) })
 }
 
-func abs[N int32 | int64](a Args) any { return max(a[0].(N), -a[0].(N)) }
-
 func radians(degrees float64) float64 { return degrees * (math.Pi / 180) }
 
 // distance uses the haversine formula.
@@ -158,7 +156,9 @@ func placesVariants(
 			c.Eval = func(_ *Budget, a Args) (any, error) { return FitDecimal(round(a), c.Type) }
 			return nil
 		}),
-		simple("x DOUBLE -> BIGINT", func(a Args) any { return saturate(ofDouble(a.float(0))) }),
+		fallible("x DOUBLE -> BIGINT", func(_ *Budget, a Args) (any, error) {
+			return toInteger[int64](ofDouble(a.float(0)))
+		}),
 		fallible("x DOUBLE, places INTEGER -> DOUBLE", func(b *Budget, a Args) (any, error) {
 			const conversionWork = 512
 			if !isFinite(a.float(0)) {

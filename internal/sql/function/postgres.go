@@ -104,19 +104,13 @@ func parseArray(text string, convert Conversion) (any, error) {
 // roundToInteger rounds v to the nearest integer. In a tie, such as 2.5, a DOUBLE is rounded to the even integer, and a
 // DECIMAL is rounded away from zero.
 func roundToInteger[N int32 | int64](v any) (any, error) {
-	fits := true
 	switch x := v.(type) {
 	case float64:
-		x = math.RoundToEven(x)
-		v, fits = x, x >= math.MinInt64 && x < math.MaxInt64
+		v = math.RoundToEven(x)
 	case decimal.Decimal:
-		x = x.Round(0)
-		v, fits = x, x.BigInt().IsInt64()
+		v = x.Round(0)
 	}
-	if n := toBigint(v); fits && int64(N(n)) == n {
-		return N(n), nil
-	}
-	return nil, integerOutOfRange()
+	return toInteger[N](v)
 }
 
 // doubleToDecimal keeps 15 significant digits, as PostgreSQL does.
@@ -137,7 +131,7 @@ func decimalToDouble(d decimal.Decimal) (float64, error) {
 }
 
 func integerOutOfRange() error {
-	return types.ErrData.Errorf("the integer is out of range").WithHint("cast the values to bigint or numeric")
+	return types.ErrData.Errorf("the integer is out of range").WithHint("cast the values to BIGINT or DECIMAL")
 }
 
 func doubleOutOfRange() error { return invalid("the number is out of range for double precision") }

@@ -10,7 +10,7 @@ import (
 	"moldau.dev/moldau/internal/sql/types"
 )
 
-// postgresOperators returns the arithmetic operators. They fail where ksqlDB's wrap around or return infinity.
+// postgresOperators returns the arithmetic operators. They fail where ksqlDB's return infinity.
 func postgresOperators() []*Function {
 	return []*Function{
 		postgres("+", slices.Concat(numberOperator('+'), timeAddition())...),
@@ -30,10 +30,10 @@ func swapped(eval Eval) Eval {
 func numberOperator(op byte) []Variant {
 	return []Variant{
 		fallible("x INTEGER, y INTEGER -> INTEGER", func(_ *Budget, a Args) (any, error) {
-			return checkedInteger(op, a[0].(int32), a[1].(int32))
+			return CheckedInteger(op, a[0].(int32), a[1].(int32))
 		}),
 		fallible("x BIGINT, y BIGINT -> BIGINT", func(_ *Budget, a Args) (any, error) {
-			return checkedInteger(op, a[0].(int64), a[1].(int64))
+			return CheckedInteger(op, a[0].(int64), a[1].(int64))
 		}),
 		fallible("x NUMERIC, y NUMERIC -> NUMERIC", func(_ *Budget, a Args) (any, error) {
 			return numericOperation(op, a.decimal(0), a.decimal(1))
@@ -55,7 +55,7 @@ func negation() []Variant {
 	}
 }
 
-func negate[N int32 | int64](_ *Budget, a Args) (any, error) { return checkedInteger('-', 0, a[0].(N)) }
+func negate[N int32 | int64](_ *Budget, a Args) (any, error) { return CheckedInteger('-', 0, a[0].(N)) }
 
 func checkedAbs[N int32 | int64](b *Budget, a Args) (any, error) {
 	if a[0].(N) < 0 {
@@ -64,7 +64,9 @@ func checkedAbs[N int32 | int64](b *Budget, a Args) (any, error) {
 	return a[0], nil
 }
 
-func checkedInteger[N int32 | int64](op byte, x, y N) (result N, _ error) {
+// CheckedInteger applies one of the operators +, -, *, / and %. It fails if the result does not fit, or for a division
+// by zero.
+func CheckedInteger[N int32 | int64](op byte, x, y N) (result N, _ error) {
 	var fits bool
 	switch {
 	case op == '+':

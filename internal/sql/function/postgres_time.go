@@ -129,13 +129,13 @@ func timeAddition() []Variant {
 func timeSubtraction() []Variant {
 	return []Variant{
 		fallible("x DATE, y DATE -> INTEGER", func(_ *Budget, a Args) (any, error) {
-			return checkedInteger('-', int32(a[0].(types.DateValue)), int32(a[1].(types.DateValue)))
+			return CheckedInteger('-', int32(a[0].(types.DateValue)), int32(a[1].(types.DateValue)))
 		}),
 		fallible("date DATE, days INTEGER -> DATE", func(_ *Budget, a Args) (any, error) {
 			return shiftDate(a[0], -int64(a.int(1)))
 		}),
 		fallible("x TIMESTAMP, y TIMESTAMP -> INTERVAL", func(_ *Budget, a Args) (any, error) {
-			ms, err := checkedInteger('-', millis(a[0]), millis(a[1]))
+			ms, err := CheckedInteger('-', millis(a[0]), millis(a[1]))
 			if err != nil || max(ms, -ms) > maxTimestamp {
 				return nil, timeOutOfRange()
 			}
@@ -199,9 +199,9 @@ func addInterval(_ *Budget, a Args) (any, error) {
 }
 
 func combineIntervals(op byte, x, y types.IntervalValue) (types.IntervalValue, error) {
-	months, monthsErr := checkedInteger(op, x.Months, y.Months)
-	days, daysErr := checkedInteger(op, x.Days, y.Days)
-	micros, microsErr := checkedInteger(op, x.Micros, y.Micros)
+	months, monthsErr := CheckedInteger(op, x.Months, y.Months)
+	days, daysErr := CheckedInteger(op, x.Days, y.Days)
+	micros, microsErr := CheckedInteger(op, x.Micros, y.Micros)
 	if errors.Join(monthsErr, daysErr, microsErr) != nil {
 		return x, timeOutOfRange()
 	}

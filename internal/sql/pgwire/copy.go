@@ -73,7 +73,9 @@ func (c *command) keepCopiedQuery() bool {
 		return false
 	}
 	options.accept("WITH")
-	return (options.accept("BINARY") || options.accept("(", "FORMAT", "BINARY", ")")) && len(options.head) == 0
+	isBinary := options.accept("BINARY") || options.accept("(", "FORMAT", "BINARY", ")") ||
+		options.accept("(", "FORMAT", "'binary'", ")")
+	return isBinary && len(options.head) == 0
 }
 
 // copyWriter frames the rows of COPY. As in PostgreSQL, the header shares a message with what follows it, which

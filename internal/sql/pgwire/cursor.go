@@ -31,6 +31,7 @@ func (s *session) parseDeclare(c *command) (action, error) {
 	}, nil
 }
 
+// parseFetch handles FETCH, and MOVE, which skips the rows.
 func (s *session) parseFetch(st *statement) (action, error) {
 	n := int64(1)
 	_ = st.accept("FORWARD") || st.accept("NEXT")
@@ -49,18 +50,25 @@ func (s *session) parseFetch(st *statement) (action, error) {
 	if err != nil {
 		return nil, err
 	}
-	st.columns = cursor.statement.columns
+	columns, isMove := cursor.statement.columns, st.verb == "MOVE"
+	if !isMove {
+		st.columns = columns
+	}
 	return func(ctx context.Context, p *portal) (string, error) {
 		cursor, err := s.findCursor(name)
 		if err != nil {
 			return "", err
 		}
-		if err := checkSameColumns(st.columns, cursor.statement.columns); err != nil {
+		if err := checkSameColumns(columns, cursor.statement.columns); err != nil {
 			return "", err
 		}
-		cursor.formats = p.formats
+		if !isMove {
+			cursor.formats = p.formats
+		}
+		cursor.skipsRows = isMove
 		sent, err := s.fetch(ctx, cursor, n)
-		return "FETCH " + strconv.FormatInt(sent, 10), err
+		cursor.skipsRows = false
+		return st.verb + " " + strconv.FormatInt(sent, 10), err
 	}, nil
 }
 

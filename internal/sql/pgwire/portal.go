@@ -29,6 +29,7 @@ type portal struct {
 	formats    formats
 	// sendsDescription is true in the simple protocol, where the client learns the columns from the execution.
 	sendsDescription bool
+	skipsRows        bool // true during MOVE
 	copy             *copyWriter // nil unless the rows are those of COPY
 	size             int         // as charged to session.heldSize
 
@@ -93,6 +94,9 @@ func (s *session) fetch(ctx context.Context, p *portal, maxRows int64) (sent int
 	var encoder rowEncoder
 	for p.err == nil && sent < maxRows {
 		switch {
+		case len(p.pending) > 0 && p.skipsRows:
+			p.pending = p.pending[1:]
+			sent++
 		case len(p.pending) > 0:
 			values := p.pending[0].Values
 			if i := slices.IndexFunc(values, hasNUL); i >= 0 && !p.hasWarnedOfNUL {

@@ -3,6 +3,7 @@ package pgwire
 import (
 	"context"
 	"slices"
+	"strconv"
 	"strings"
 
 	"moldau.dev/moldau/internal/sql/api"
@@ -49,7 +50,7 @@ func (s *session) newStatement(c *command) (_ *statement, err error) {
 		st.action = s.parseDiscard(c)
 	case "DECLARE":
 		st.action, err = s.parseDeclare(c)
-	case "FETCH":
+	case "FETCH", "MOVE":
 		st.action, err = s.parseFetch(st)
 	case "CLOSE":
 		st.action = s.parseClose(c)
@@ -98,13 +99,39 @@ func (s *session) prepare(ctx context.Context, st *statement, declared []uint32)
 	}
 	st.setColumns(header.Columns)
 	st.parameters = make([]*pgcatalog.Type, len(header.Parameters))
+	uuids := uuidParameters(st.text)
 	for i, inferred := range header.Parameters {
 		st.parameters[i] = pgcatalog.TypeOf(inferred)
 		if i < len(declared) && parameters[i].Type != nil {
 			st.parameters[i] = pgcatalog.TypeByOID(declared[i])
+		} else if oid, ok := uuids[i+1]; ok && pgcatalog.TypeByOID(oid).SQLType().Equal(inferred) {
+			st.parameters[i] = pgcatalog.TypeByOID(oid)
 		}
 	}
 	return nil
+}
+
+// uuidParameters returns the OIDs of the parameters that a query casts to uuid or uuid[], by number. The engine treats
+// a UUID as text, but asyncpg sends a UUID object only for a parameter of that type.
+func uuidParameters(query string) map[int]uint32 {
+	const uuidOID, uuidArrayOID = 2950, 2951
+	oids := map[int]uint32{}
+	var last [3]syntax.Token
+	note := func(parameter, operator, name syntax.Token, oid uint32) {
+		digits, isParameter := strings.CutPrefix(parameter.Text, "$")
+		if isParameter && (operator.Text == "::" || isWord(operator, "AS")) && isWord(name, "uuid") {
+			number, _ := strconv.Atoi(digits)
+			oids[number] = oid
+		}
+	}
+	for token := range syntax.Tokens(query) {
+		note(last[1], last[2], token, uuidOID)
+		if token.Text == "[" {
+			note(last[0], last[1], last[2], uuidArrayOID)
+		}
+		last = [3]syntax.Token{last[1], last[2], token}
+	}
+	return oids
 }
 
 // setColumns stores columns with the names that the client expects. A name that the statement quotes keeps its case.

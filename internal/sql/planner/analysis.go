@@ -30,7 +30,7 @@ type analysis struct {
 	tableFunctions []tableFunction
 	output         projection
 	warnings       []string
-	// volatile has the calls that have been compiled so far whose results change by themselves.
+	// volatile has the calls compiled so far whose results change by themselves, unless a group stores their effect.
 	volatile []volatileCall
 }
 

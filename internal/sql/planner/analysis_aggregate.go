@@ -49,7 +49,7 @@ func (a *analysis) analyzeGroupBy() (err error) {
 		return syntax.Errorf(call, "%s needs GROUP BY, because the resulting table needs a key", call.Name).
 			WithHint("to aggregate all rows, group them by a constant, as in GROUP BY 'all'")
 	}
-	g := &aggregation{Use: function.Use{IsSubtracted: a.isTable, IsLegacy: a.definition.hasLegacyAggregates()}}
+	g := &aggregation{Use: function.Use{IsSubtracted: a.isTable, IsLegacy: a.definition.IsLegacy()}}
 	g.IsFinal = q.Emit == syntax.EmitFinal && !g.IsLegacy
 	if g.key, err = a.changeKey(q.GroupBy); err != nil {
 		return err
@@ -66,6 +66,7 @@ func (a *analysis) analyzeGroupBy() (err error) {
 		}
 		g.having = &having
 	}
+	a.volatile = nil
 	if q.Window == nil {
 		return nil
 	}
@@ -74,8 +75,8 @@ func (a *analysis) analyzeGroupBy() (err error) {
 
 // prepareSubtraction makes the groups of a table independent of the rows that have left them.
 //
-// Differs from ksqlDB: an aggregation of a table deletes a group when its last row leaves. ksqlDB keeps the group with
-// a count of 0, although the same query over the current rows would not return it.
+// Differs from ksqlDB: an aggregation of a table deletes a group when its last row leaves, after it has emitted a
+// count of 0. ksqlDB keeps that row, although the same query over the current rows would not return it.
 func (a *analysis) prepareSubtraction() error {
 	g := a.aggregation
 	if !g.IsSubtracted || g.IsLegacy {
@@ -203,6 +204,9 @@ func (g *aggregation) legacyFault() string {
 	if !g.IsLegacy {
 		return ""
 	}
+	if slices.ContainsFunc(g.key.values, func(c expr.Compiled) bool { return c.Type.Contains(types.DoubleKind) }) {
+		return "the keys -0.0 and 0.0 can have been different groups"
+	}
 	for i, e := range g.calls {
 		call, isDouble := e.(*syntax.Call), g.functions[i].Type.Kind == types.DoubleKind
 		switch name := call.Name; {
@@ -224,6 +228,7 @@ func (a *analysis) addAggregate(call *syntax.Call) (expr.Compiled, error) {
 		if err == nil {
 			err = a.checkRepeatable(volatile)
 		}
+		a.volatile = a.volatile[:volatile]
 		index = len(g.calls)
 		switch {
 		case err != nil:

@@ -219,8 +219,16 @@ func (a *analysis) analyzeEquality(j *join, b *syntax.Binary) (e equality, err e
 // checkTypes returns an error if the equality cannot be a part of a key.
 func (e equality) checkTypes() error {
 	if left, right := e.left.value.Type, e.right.value.Type; !left.Equal(right) {
+		// A cast to the narrower type could make different values equal.
+		operand, common := e.left.expr, right
+		if _, t, err := expr.Unify([]expr.Compiled{e.left.value, e.right.value}); err == nil {
+			common = t
+		}
+		if left.Equal(common) {
+			operand = e.right.expr
+		}
 		return syntax.Errorf(e, "the sides of the join have the different types %s and %s", left, right).
-			WithHint("write CAST(%s AS %s)", syntax.Format(e.left.expr), right)
+			WithHint("give both the type %s, as in CAST(%s AS %[1]s)", common, syntax.Format(operand))
 	}
 	return locate(checkKeyType(e.left.value.Type), e)
 }

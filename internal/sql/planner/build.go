@@ -60,7 +60,8 @@ type Query struct {
 	// Limit is the number of rows after which the caller ends a push query, or -1.
 	Limit int64
 	// State is nil unless the query keeps the rows of its table in a store. With EMIT FINAL it is nil, because the
-	// store has the open windows, and the table has the closed ones.
+	// store has the open windows, and the table has the closed ones. It is also nil if a function such as UUID would
+	// give a lookup another result than the table has.
 	State *State
 	// NeedsIdleTimeout indicates that results wait for windows to close, so task.Config.IdleTimeout should be set.
 	NeedsIdleTimeout bool
@@ -164,7 +165,7 @@ func (b *builder) build() (q *Query, err error) {
 	}
 	out := b.newOutput()
 	out.write(f.node)
-	if store != nil && d.Kind != Push {
+	if store != nil && d.Kind != Push && len(b.volatile) == 0 {
 		q.State = &State{Store: store.Name, store: store, output: out}
 		if b.aggregation != nil {
 			q.State.LegacyFault = b.aggregation.legacyFault()

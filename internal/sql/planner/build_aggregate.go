@@ -44,7 +44,7 @@ func (b *builder) aggregate(f *flow) *task.Store {
 	store := f.node.Store()
 	if g.having != nil {
 		b.explain("Filter the groups by %s", syntax.Format(b.query.Having))
-		f.node = b.graph.Rewrite(f.node, "Having", hideGroup)
+		f.node = b.graph.Rewrite(f.node, "Having", g.hideGroup)
 	}
 	return store
 }
@@ -59,7 +59,9 @@ func (b *builder) groupRows(f *flow) {
 	}
 	if key.isUnchanged && !f.isTable {
 		f.node = b.graph.Rewrite(f.node, "GroupByKey", func(r task.Record) (_ task.Record, _ bool, err error) {
-			r.Key, err = keyOf(r)
+			if r.Value != nil { // Otherwise the record would be reported as having no key.
+				r.Key, err = keyOf(r)
+			}
 			return r, true, err
 		})
 		b.place(f, b.choosePlacement(f), name)
@@ -98,14 +100,20 @@ type group struct {
 	isVisible, wasVisible bool
 }
 
+// isEmpty reports whether a value is a *group that is about to be deleted, because it has no rows.
+func (a *aggregation) isEmpty(value any) bool {
+	g, ok := value.(*group)
+	return ok && a.deletesEmptyGroups && g.states[0] == int64(0)
+}
+
 // hideGroup deletes a group from the result when it stops satisfying HAVING, and then leaves out its changes.
-func hideGroup(r task.Record) (task.Record, bool, error) {
+func (a *aggregation) hideGroup(r task.Record) (task.Record, bool, error) {
 	g, ok := r.Value.(*group)
 	if !ok || g.isVisible {
 		return r, true, nil
 	}
 	r.Value = nil
-	return r, g.wasVisible, nil
+	return r, g.wasVisible && !a.isEmpty(g), nil // The deletion of an empty group follows anyway.
 }
 
 // aggregator computes groups. A function that fails for a row keeps its state.
@@ -121,7 +129,7 @@ func (a aggregator) spec(keys task.Codec) task.Aggregation {
 		Codecs: task.Codecs{Key: keys, Value: groupCodec{len(a.functions)}}, ReportsExpiry: !a.IsFinal,
 	}
 	if a.deletesEmptyGroups {
-		spec.IsEmpty = func(g any) bool { return g.(*group).states[0] == int64(0) }
+		spec.IsEmpty = a.isEmpty
 	}
 	if a.IsFinal {
 		spec.Finish = a.finish

@@ -21,6 +21,8 @@ type flow struct {
 	placement          placement
 	// isPlaced indicates that each row is known to follow the placement. The rows of a source are only expected to.
 	isPlaced bool
+	// hasOrigins indicates that the rows come straight from the topic of a table that may have a key in two partitions.
+	hasOrigins bool
 }
 
 // placement assigns rows to tasks by the murmur2 hash of their encoded keys.
@@ -81,10 +83,17 @@ func (p placement) differenceFrom(target placement) string {
 // Differs from ksqlDB: before a join or an aggregation, a query moves each row that is not in the partition that
 // Kafka's default partitioner selects. ksqlDB trusts the producer, so it silently loses matches if that uses another
 // hash, as librdkafka and Sarama do by default.
+//
+// Differs from ksqlDB: if a table's topic has a key in several partitions, for example after it has got more
+// partitions, the record with the latest timestamp is the row. ksqlDB keeps one row for each partition.
 func (b *builder) place(f *flow, target placement, name string) {
 	reason := f.placement.differenceFrom(target)
 	f.placement = target
 	b.describeInternalTopic(name, f)
+	toTable := b.graph.ToTable
+	if f.hasOrigins {
+		f.node, toTable, f.hasOrigins = b.graph.MarkOrigin(f.node), b.graph.ToTableByOrigin, false
+	}
 	switch {
 	case b.isSingleTask:
 	case reason != "":
@@ -100,7 +109,7 @@ func (b *builder) place(f *flow, target placement, name string) {
 	}
 	f.isPlaced = true
 	if f.isTable && !f.canLookUp {
-		f.node, f.canLookUp = b.graph.ToTable(f.node, name, b.codecs(f)), true
+		f.node, f.canLookUp = toTable(f.node, name, b.codecs(f)), true
 	}
 }
 

@@ -58,6 +58,17 @@ func (s *script) storedEntries(name string) []string {
 	return slices.Sorted(maps.Values(entries))
 }
 
+func TestTableHasNoLookupsIfItsResultsChangeByThemselves(t *testing.T) {
+	s := newScript(t)
+	require.NoError(t, s.execute("CREATE STREAM s (k STRING KEY, n INT) WITH (KAFKA_TOPIC='s', PARTITIONS=1)"))
+	for query, hasState := range map[string]bool{
+		"COUNT(*), UUID() FROM s": false, "MAX(UUID()) FROM s": true, "COUNT(*) FROM s WHERE RANDOM() < 2": true,
+	} {
+		s.startQuery("CREATE TABLE t AS SELECT k, "+query+" GROUP BY k", false)
+		require.Equal(t, hasState, s.query.State != nil, query)
+	}
+}
+
 func TestLegacyQueryKnowsWhetherItCanBeWrong(t *testing.T) {
 	s := scriptWithStreams(t, "a")
 	require.NoError(t, s.execute("CREATE TABLE latest AS SELECT k, MAX(n) n FROM a GROUP BY k"))

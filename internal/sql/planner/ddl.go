@@ -56,6 +56,7 @@ func (p *Planner) createSource(ctx context.Context, c *syntax.CreateSource) (*Ch
 			Kind: SourceTable, Select: "SELECT * FROM " + syntax.QuoteName(s.Name),
 			Sources: []*catalog.Source{s}, Partitions: map[string]int32{s.Topic: s.Partitions},
 		}
+		change.Query.markRelease(false)
 	}
 	return change, nil
 }
@@ -194,6 +195,9 @@ func startsWith(fields, prefix []types.Field) bool {
 }
 
 func readOnly(at syntax.Node, s *catalog.Source) error {
+	if s.IsProcessingLog {
+		return syntax.Errorf(at, "%s is built in and read-only", s.Name).WithHint("write to a stream of your own")
+	}
 	return syntax.Errorf(at, "%s %s is read-only", noun(s.Kind), s.Name).
 		WithHint("drop it, and create it without the word SOURCE")
 }

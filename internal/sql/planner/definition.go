@@ -41,12 +41,24 @@ type Definition struct {
 	timeZone     string
 }
 
-// release04Marker precedes the text of a query whose aggregates have the state of release 0.4. A node of an earlier
-// release would ignore a new field and misread that state. It fails to parse the marker instead, and shows it.
+// release04Marker precedes the text of a query that has state which release 0.3 lacks. A node of that release would
+// ignore a new field and misread the state. It fails to parse the marker instead, and shows it.
 const release04Marker = "NEEDS_MOLDAU_0_4 "
 
-// hasLegacyAggregates reports whether any aggregate functions have the states and the results of release 0.3.
-func (d *Definition) hasLegacyAggregates() bool { return !strings.HasPrefix(d.Select, release04Marker) }
+// IsLegacy reports whether the query has the state and the results of release 0.3.
+func (d *Definition) IsLegacy() bool { return !strings.HasPrefix(d.Select, release04Marker) }
+
+// tracksOrigins reports whether the query must expect a key of a source in several partitions.
+func (d *Definition) tracksOrigins(s *catalog.Source) bool {
+	return d.Kind != Push && s.Kind == catalog.Table && !s.IsDerived && d.Partitions[s.Topic] > 1
+}
+
+// markRelease adds release04Marker if the query needs it.
+func (d *Definition) markRelease(isAggregation bool) {
+	if isAggregation || slices.ContainsFunc(d.Sources, d.tracksOrigins) {
+		d.Select = release04Marker + d.Select
+	}
+}
 
 // inDialect returns a scope with the dialect of the query.
 func (d *Definition) inDialect(s expr.Scope) expr.Scope {
@@ -77,7 +89,7 @@ func (p *Planner) PlanPush(ctx context.Context, query *syntax.Select) (*Definiti
 
 // define checks a query, and adds it to d together with everything that it refers to.
 func (p *Planner) define(ctx context.Context, d *Definition, query *syntax.Select) (*analysis, error) {
-	if err := cmp.Or(p.checkNesting(query), checkClauses(query, d.Kind)); err != nil {
+	if err := cmp.Or(p.checkNesting(ctx, query), checkClauses(query, d.Kind)); err != nil {
 		return nil, err
 	}
 	tables, _, err := flattenJoins(query.From)
@@ -85,15 +97,13 @@ func (p *Planner) define(ctx context.Context, d *Definition, query *syntax.Selec
 		return nil, err
 	}
 	d.Select, d.Settings = syntax.Format(query), maps.Clone(p.Settings)
-	if len(query.GroupBy) > 0 || findAggregate(query) != nil {
-		d.Select = release04Marker + d.Select
-	}
 	d.Partitions, d.Types = map[string]int32{}, map[string]*types.Type{}
 	for _, table := range tables {
 		if err := p.addSource(ctx, d, table); err != nil {
 			return nil, err
 		}
 	}
+	d.markRelease(len(query.GroupBy) > 0 || findAggregate(query) != nil)
 	recordType := func(name string) *types.Type {
 		if t := p.namedType(name); t != nil {
 			d.Types[name] = t
@@ -148,7 +158,8 @@ func (d *Definition) checkTopics(w *properties) error {
 
 func (p *Planner) createAs(ctx context.Context, c *syntax.CreateAs) (*Change, error) {
 	defaultTopic := p.Settings[topicPrefixSetting] + c.Name.Name
-	if old := p.Catalog.Source(c.Name.Name); old != nil {
+	old := p.Catalog.Source(c.Name.Name)
+	if old != nil {
 		if !c.OrReplace {
 			return alreadyExists(noun(old.Kind), c.Name, c.IfNotExists)
 		}
@@ -169,19 +180,46 @@ func (p *Planner) createAs(ctx context.Context, c *syntax.CreateAs) (*Change, er
 		ValueFormat: w.format("VALUE", d.Sources[0].ValueFormat),
 	}
 	p.setKeyFormat(d, a, w)
+	keepNulls(d.Sink, old)
 	if err := cmp.Or(p.completeSource(d.Sink, w), d.checkTopics(w)); err != nil {
 		return nil, err
 	}
-	var retention time.Duration
-	if window := c.Query.Window; window != nil && window.Retention != nil {
-		retention = *window.Retention
-	}
-	topic, err := p.planTopic(ctx, d.Sink, w, d.Partitions[d.Sources[0].Topic], retention)
+	topic, err := p.planTopic(ctx, d.Sink, w, d.Partitions[d.Sources[0].Topic], d.windowRetention(a, w))
 	if err != nil {
 		return nil, err
 	}
 	message := title(d.Sink.Kind) + " created"
 	return &Change{CreateTopic: topic, Source: d.Sink, Query: d, Message: message, Warnings: d.Warnings}, nil
+}
+
+// keepNulls makes a new table in Protobuf tell NULL from 0. old is the table that it replaces, or nil.
+//
+// Differs from ksqlDB: CREATE TABLE AS SELECT writes optional fields in Protobuf, unless it names or inherits another
+// representation or a schema ID. In ksqlDB, NULL becomes 0 or an empty string by default.
+func keepNulls(sink, old *catalog.Source) {
+	f := &sink.ValueFormat
+	switch {
+	case sink.Kind != catalog.Table, !format.ValueOf(sink).IsProtobuf(), f.NullRepresentation != "", f.SchemaID != 0:
+	case old != nil:
+		f.NullRepresentation = old.ValueFormat.NullRepresentation
+	default:
+		f.NullRepresentation = "OPTIONAL"
+	}
+}
+
+// windowRetention returns the RETENTION of the query's windows, or 0. It warns if the result's topic may delete the row
+// of a window that is still open.
+func (d *Definition) windowRetention(a *analysis, w *properties) time.Duration {
+	if a.query.Window == nil {
+		return 0
+	}
+	const defaultRetention = 7 * day
+	windows := a.aggregation.windows
+	if windows.Retention == 0 && !w.has("RETENTION_MS") && windows.Size+windows.Grace > defaultRetention {
+		d.Warnings = append(d.Warnings, "A window is open for more than 7 days, after which a topic deletes rows by "+
+			"default. Add RETENTION to the WINDOW clause, or a scan of the table can miss windows.")
+	}
+	return windows.Retention
 }
 
 // setKeyFormat chooses the key format of a new sink. The default is the format of the first source.

@@ -2,6 +2,7 @@ package planner
 
 import (
 	"cmp"
+	"context"
 
 	"moldau.dev/moldau/internal/sql/catalog"
 	"moldau.dev/moldau/internal/sql/syntax"
@@ -10,9 +11,10 @@ import (
 const flinkGuide = "docs/guides/flink-sql.md"
 
 // checkNesting rejects WITH, subqueries and OVER in a continuous query. The hint shows how to do without them.
-func (p *Planner) checkNesting(q *syntax.Select) (err error) {
+func (p *Planner) checkNesting(ctx context.Context, q *syntax.Select) (err error) {
 	if len(q.With) > 0 {
-		return p.splitError(q.With[0], "a query in WITH", q.With[0].Name, q.With[0].Query)
+		first := q.With[0]
+		return p.splitError(ctx, first, "a query in WITH", first.Name, first.Columns, first.Query)
 	}
 	syntax.Inspect(q, func(n syntax.Node) bool {
 		if err != nil {
@@ -20,10 +22,11 @@ func (p *Planner) checkNesting(q *syntax.Select) (err error) {
 		}
 		switch n := n.(type) {
 		case *syntax.SubqueryRef:
-			err = p.splitError(n, "a subquery in FROM", cmp.Or(n.Alias, "SUBQUERY"), n.Query)
+			err = p.splitError(ctx, n, "a subquery in FROM", cmp.Or(n.Alias, "SUBQUERY"), n.Columns, n.Query)
 		case *syntax.Subquery:
 			err = syntax.Errorf(n, "a continuous query cannot have a subquery in an expression").
-				WithHint("create a table from the subquery with GROUP BY and join it, or see %s", flinkGuide)
+				WithHint("if a column links it to the row, create a table that is grouped by that column and join it; "+
+					"otherwise see %s", flinkGuide)
 		case *syntax.Call:
 			if n.Over != nil {
 				err = syntax.Errorf(n, "a continuous query cannot have OVER").WithHint("for one result per key, use "+
@@ -35,24 +38,26 @@ func (p *Planner) checkNesting(q *syntax.Select) (err error) {
 	return err
 }
 
-// splitError returns the error for a nested query, with the statement that makes it a query of its own.
-func (p *Planner) splitError(at syntax.Node, what, name string, nested *syntax.Select) error {
-	if err := p.checkNesting(nested); err != nil {
+// splitError returns the error for a nested query. The hint has the statement that makes it a query of its own, if that
+// statement is valid and another query can read its result. columns has the names that replace those of its columns.
+func (p *Planner) splitError(
+	ctx context.Context, at syntax.Node, what, name string, columns []string, nested *syntax.Select,
+) error {
+	if err := p.checkNesting(ctx, nested); err != nil {
 		return err // The innermost query must be created first.
 	}
 	err := syntax.Errorf(at, "a continuous query cannot have %s", what)
-	tables := syntax.Tables(nested)
-	if len(tables) == 0 || checkClauses(nested, CreateStreamAs) != nil {
-		return err.WithHint("see %s", flinkGuide)
+	if p.Catalog.Source(name) != nil {
+		name += "_SUBQUERY"
 	}
-	kind := catalog.Stream
-	if len(nested.GroupBy) > 0 {
-		kind = catalog.Table
-	} else if first := p.Catalog.Source(tables[0].Name); first != nil {
-		kind = first.Kind
+	for kind, noun := range map[Kind]catalog.Kind{CreateStreamAs: catalog.Stream, CreateTableAs: catalog.Table} {
+		a, obstacle := p.define(ctx, &Definition{Kind: kind}, nested)
+		if obstacle == nil && len(columns) == 0 && nested.Window == nil && a.isTable == (noun == catalog.Table) {
+			return err.WithHint("run CREATE %s %s AS %s; and read %[2]s instead, or see %[4]s",
+				noun, syntax.QuoteName(name), syntax.Format(nested), flinkGuide)
+		}
 	}
-	return err.WithHint("run CREATE %s %s AS %s; and read %[2]s instead, or see %[4]s",
-		kind, syntax.QuoteName(name), syntax.Format(nested), flinkGuide)
+	return err.WithHint("see %s", flinkGuide)
 }
 
 func selfJoinError(at *syntax.TableRef, source *catalog.Source) error {

@@ -2,6 +2,7 @@ package planner
 
 import (
 	"cmp"
+	"errors"
 	"math"
 
 	"moldau.dev/moldau/internal/sql/catalog"
@@ -16,7 +17,12 @@ type output struct {
 	// readTime converts the column with the index timeColumn to the timestamp of an output record. It may be nil.
 	readTime   func(any) (int64, error)
 	timeColumn int
+	// values encodes the value columns for the sink. It is nil without a sink.
+	values task.Codec
 }
+
+var errNullDeletesRow = types.ErrData.Errorf("the row is deleted, because the table's format cannot hold a NULL value").
+	WithHint("replace NULL with COALESCE, or use a format that wraps the value, such as JSON")
 
 func (b *builder) newOutput() *output {
 	o := &output{b: b}
@@ -42,10 +48,19 @@ func (o *output) write(in *task.Node) {
 		return
 	}
 	b.explain("Write (%s) to topic %s", describeColumns(b.output.columns), sink.Topic)
-	projected := b.graph.Rewrite(in, "Project", func(r task.Record) (_ task.Record, _ bool, err error) {
-		if r.Value != nil {
-			r.Value, r.Timestamp, err = o.project(b.evaluator, r)
+	part := format.ValueOf(sink)
+	o.values = b.formatCodec(part)
+	nullDeletesRow := b.isTable && part.IsUnwrapped()
+	projected := b.graph.Rewrite(in, "Project", func(r task.Record) (task.Record, bool, error) {
+		if r.Value == nil {
+			return r, true, nil
 		}
+		e := b.evaluatorFor(r)
+		values, timestamp, err := o.project(e, r)
+		if err == nil && nullDeletesRow && values[0] == nil {
+			e.onError(0, errNullDeletesRow)
+		}
+		r.Value, r.Timestamp = values, timestamp
 		return r, true, err
 	})
 	if o.readTime != nil {
@@ -53,8 +68,16 @@ func (o *output) write(in *task.Node) {
 	}
 	b.graph.Sink(projected, sink.Topic, task.Codecs{
 		Key:   windowedCodec(b.formatCodec(format.KeyOf(sink)), sink.Window),
-		Value: b.formatCodec(format.ValueOf(sink)),
+		Value: o.values,
 	})
+}
+
+// evaluatorFor ignores the errors of an empty group, which is about to be deleted. An example is a division by COUNT(*).
+func (b *builder) evaluatorFor(r task.Record) evaluator {
+	if b.aggregation.isEmpty(r.Value) {
+		return quiet()
+	}
+	return b.evaluator
 }
 
 // project returns the selected values and the timestamp for a record that has a value.
@@ -93,7 +116,7 @@ func (o *output) emit(r task.Record) (err error) {
 				row.Values[i] = row.Key[part]
 			}
 		}
-	} else if row.Values, _, err = o.project(b.evaluator, r); err != nil {
+	} else if row.Values, _, err = o.project(b.evaluatorFor(r), r); err != nil {
 		return err
 	}
 	return b.options.Emit(row)
@@ -138,12 +161,31 @@ func (s *State) Rows(key []any, entries []task.Entry) ([]StateRow, error) {
 		values, timestamp, err := s.output.project(quiet(), task.Record{
 			Key: task.Windowed{Key: key, Start: entry.Start, End: entry.End}, Value: value, Timestamp: entry.Timestamp,
 		})
+		if err == nil && s.output.values != nil {
+			values, err = s.asInTopic(values)
+		}
 		if err != nil {
 			return nil, err
 		}
-		rows = append(rows, StateRow{s.arrange(key, values), timestamp, entry.Start, entry.End})
+		if values != nil {
+			rows = append(rows, StateRow{s.arrange(key, values), timestamp, entry.Start, entry.End})
+		}
 	}
 	return rows, nil
+}
+
+// asInTopic returns the values as a scan reads them from the table's topic, or nil if they are a tombstone there. Some
+// formats change values. For example, Protobuf has no NULL array.
+func (s *State) asInTopic(values []any) ([]any, error) {
+	data, err := s.output.values.Encode(nil, task.Field{}, values)
+	if errors.Is(err, task.ErrNull) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	decoded, err := s.output.values.Decode(task.Field{}, data)
+	values, _ = decoded.([]any)
+	return values, err
 }
 
 // LastExpired returns the highest start and the highest end of the windows that may have expired from the store, given

@@ -3,6 +3,7 @@ package runner
 import (
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -41,6 +42,8 @@ func hintFor(err error) string {
 		return "give each SQL server its own state directory"
 	case is(kerr.MessageTooLarge, kerr.RecordListTooLarge):
 		return "raise max.message.bytes of the topic, or select less data"
+	case is(kerr.InvalidProducerEpoch, kerr.ProducerFenced):
+		return "the query continues by itself; if the error persists, check the load of the node and of the brokers"
 	case is(kerr.InvalidTimestamp):
 		return "raise message.timestamp.after.max.ms or message.timestamp.before.max.ms of the topic"
 	case is(kerr.GroupAuthorizationFailed, kerr.TransactionalIDAuthorizationFailed, kerr.TopicAuthorizationFailed,
@@ -49,7 +52,7 @@ func hintFor(err error) string {
 			"and All on the groups, topics and transactional IDs whose names start with that of the query's group; " +
 			"for the query's creator, " + client.DelayTargetHint
 	}
-	if hint, ok := client.Hint(err); ok {
+	if hint, ok := client.Hint(err); ok && !strings.Contains(hint, "-X ") { // Only the command line has -X.
 		return hint
 	}
 	return "if the error persists, check that the brokers and the topics of the query are available"

@@ -86,12 +86,22 @@ func (m *mismatch) commonMistake() string {
 	case isFirst && word == "DELETE":
 		return "to delete a row of a table, produce a record with its key and a null value"
 	case isFirst:
+	case m.isInOver():
+		return "only ROW_NUMBER() OVER (PARTITION BY ... ORDER BY ...) is supported, in a SELECT without EMIT; " +
+			"for frames and named windows, see docs/guides/flink-sql.md"
 	case word == "-" && m.input[m.index-1].Type == nameTerminal:
 		return "write a name with a hyphen in backquotes, as in `my-topic`"
 	case word == "," && m.input[0].Value == "INSERT" && m.input[m.index-1].Value == ")" && m.accepts(";"):
 		return "write one INSERT for each row"
 	}
 	return ""
+}
+
+// isInOver reports whether the error is at the frame or at the name of a window function.
+func (m *mismatch) isInOver() bool {
+	isOver := func(t terminal) bool { return t.Value == "OVER" }
+	isFrame := slices.Contains([]string{"ROWS", "RANGE", "GROUPS"}, m.input[m.index].Value)
+	return isOver(m.input[m.index-1]) || isFrame && slices.ContainsFunc(m.input[:m.index], isOver)
 }
 
 // unexpected returns an error about the terminal with index i. It never quotes a string, which may be a password.

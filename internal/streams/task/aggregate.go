@@ -18,8 +18,8 @@ type Aggregation struct {
 	Merge func(key, first, second any) (any, error)
 	// Limit, if not nil, bounds the windows that one record changes.
 	Limit Limit
-	// IsEmpty, if not nil, reports whether all values of a regrouped table's aggregate have been subtracted. The group
-	// is then deleted.
+	// IsEmpty, if not nil, reports whether the last row of a table has left a group. The empty aggregate is then
+	// emitted, and the group is deleted.
 	IsEmpty func(aggregate any) bool
 
 	// WithElements, if not nil, adds a second store to the operator. It returns the aggregation that one task runs,

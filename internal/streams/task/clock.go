@@ -211,7 +211,8 @@ func (t *Task) NeedsTicks() bool { return t.config.IdleTimeout > 0 && t.OldestHe
 //
 // An operator is idle when it has had no record for the idle timeout. Its stream time then advances as fast as the wall
 // clock, but never beyond it, and never beyond a record that is known to be on its way. It does not jump to the wall
-// clock, because a pause in an import of old records would then make all remaining records late.
+// clock, because a pause in an import of old records would then make all remaining records late. After a repartition,
+// it does jump to the event time that the earlier tasks have reached.
 //
 // Differs from Kafka: in package streams, stream time advances with the wall clock while an operator has no input and
 // holds back a result, so the last window closes without a later record. In Kafka Streams, only a record advances
@@ -226,18 +227,26 @@ func (c *clock) tick(now time.Time) {
 	if _, isWaiting := c.owner.oldestHeld(); timeout <= 0 || !isWaiting {
 		return
 	}
-	caughtUp, limit := now, oldestHeld(c.earlier)
+	caughtUp, limit, start := now, oldestHeld(c.earlier), int64(maxTimestamp)
 	for _, in := range c.inputs {
-		limit = min(limit, in.idleLimit)
+		limit, start = min(limit, in.idleLimit), min(start, in.idleStart)
 		if in.caughtUpAt.Before(caughtUp) {
 			caughtUp = in.caughtUpAt
 		}
 	}
 	if idle := caughtUp.Sub(c.idleSince); idle >= timeout {
-		*c.idle = max(*c.idle, min(max(c.base, *c.now)+idle.Milliseconds(), caughtUp.UnixMilli(), limit))
+		*c.idle = max(*c.idle, min(max(max(c.base, *c.now)+idle.Milliseconds(), start), caughtUp.UnixMilli(), limit))
 		*c.reached = max(*c.reached, *c.idle)
 		c.owner.advance()
 	}
+}
+
+// wallTime returns Config.Now in milliseconds since 1970.
+func (t *Task) wallTime() int64 {
+	if t.config.Now == nil {
+		return 0
+	}
+	return t.config.Now().UnixMilli()
 }
 
 // ResetIdleTime makes all operators wait for a whole idle timeout again. The shell calls it after it has lost contact

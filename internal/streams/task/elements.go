@@ -2,6 +2,7 @@ package task
 
 import (
 	"iter"
+	"math"
 
 	"moldau.dev/moldau/internal/streams/plan"
 )
@@ -21,11 +22,11 @@ import (
 type Elements struct {
 	task  *Task
 	store *Store
-	bytes Bytes
+	bytes *loggedBytes
 	// dropped is at the collection that is being deleted. deleting, if not nil, is at its first element.
 	dropped, deleting *indexCursor
-	// key and value are buffers.
-	key, value []byte
+	// key is a buffer.
+	key []byte
 }
 
 const (
@@ -50,25 +51,28 @@ func (s *step) openElements(a Aggregation) Aggregation {
 	if s.node.elements == nil {
 		return a
 	}
-	e := &Elements{task: s.task, store: s.node.elements, bytes: s.task.host.Store(s.node.elements)}
-	e.dropped = newCursorWithPrefix(e.bytes, droppedPrefix)
+	e := &Elements{task: s.task, store: s.node.elements, bytes: s.loggedBytes(s.node.elements)}
+	e.dropped = newCursorWithPrefix(e.bytes.Bytes, droppedPrefix)
 	s.task.elements = append(s.task.elements, e)
 	return a.WithElements(e)
 }
 
 // NewCollection returns the ID of an empty collection.
 func (e *Elements) NewCollection() int64 {
-	id := int64(1)
-	if last := e.get([]byte(lastCollectionKey)); last != nil {
-		id += readInt64(last)
+	var id int64
+	if last := e.bytes.get([]byte(lastCollectionKey)); last != nil {
+		id = readInt64(last) + 1
+	} else {
+		// If this store has been lost, aggregates may still have earlier IDs. The wall time in microseconds is higher.
+		id = e.task.wallTime()*1000 + 1
 	}
-	e.set([]byte(lastCollectionKey), appendInt64(nil, id))
+	e.bytes.set([]byte(lastCollectionKey), appendInt64(nil, id))
 	return id
 }
 
 // Get returns the value of an element, or nil. The result is valid until the next call of any store.
 func (e *Elements) Get(collection int64, key []byte) []byte {
-	return e.get(e.keyOf(elementPrefix, collection, key))
+	return e.bytes.get(e.keyOf(elementPrefix, collection, key))
 }
 
 // Set stores a copy of an element. It fails if the element does not fit into a changelog record.
@@ -76,7 +80,7 @@ func (e *Elements) Set(collection int64, key, value []byte) error {
 	key = e.keyOf(elementPrefix, collection, key)
 	err := e.task.checkSize(e.store.Changelog, len(key)+len(value))
 	if err == nil {
-		e.set(key, value)
+		e.bytes.set(key, value)
 	}
 	return err
 }
@@ -91,7 +95,7 @@ func (e *Elements) Delete(collection int64, key []byte) {
 func (e *Elements) All(collection int64) iter.Seq2[[]byte, []byte] {
 	return func(yield func(key, value []byte) bool) {
 		for cursor := e.newCursor(collection); !cursor.isEmpty(); {
-			if key := cursor.next(collection); !yield(key[indexHeaderSize:], e.get(key)) {
+			if key := cursor.next(collection); !yield(key[indexHeaderSize:], e.bytes.get(key)) {
 				return
 			}
 		}
@@ -101,7 +105,7 @@ func (e *Elements) All(collection int64) iter.Seq2[[]byte, []byte] {
 // Drop deletes a collection, which must not be used again. A large one is deleted in pieces between later records.
 func (e *Elements) Drop(collection int64) {
 	key := e.keyOf(droppedPrefix, collection, nil)
-	e.set(key, nil)
+	e.bytes.set(key, nil)
 	e.dropped.added(key)
 	e.deleting = nil // This collection may now be the first.
 	e.deleteDropped()
@@ -110,7 +114,7 @@ func (e *Elements) Drop(collection int64) {
 // deleteDropped deletes the elements of dropped collections, as far as Task.spend allows.
 func (e *Elements) deleteDropped() {
 	for {
-		collection, ok := e.dropped.due(maxTimestamp)
+		collection, ok := e.dropped.due(math.MaxInt64)
 		if !ok || !e.task.spend() {
 			return
 		}
@@ -129,22 +133,10 @@ func (e *Elements) deleteDropped() {
 // newCursor returns a cursor over the keys of a collection. The ID takes the place of the time.
 func (e *Elements) newCursor(collection int64) *indexCursor {
 	start := string(e.keyOf(elementPrefix, collection, nil))
-	return &indexCursor{store: e.bytes, end: start, limit: string(e.keyOf(elementPrefix, collection+1, nil))}
+	return &indexCursor{store: e.bytes.Bytes, end: start, limit: string(e.keyOf(elementPrefix, collection+1, nil))}
 }
 
 func (e *Elements) keyOf(prefix byte, collection int64, key []byte) []byte {
 	e.key = append(appendInt64(append(e.key[:0], prefix), collection), key...)
 	return e.key
-}
-
-func (e *Elements) get(key []byte) []byte {
-	if data := e.bytes.Get(key); data != nil {
-		return data[timestampSize:]
-	}
-	return nil
-}
-
-func (e *Elements) set(key, value []byte) {
-	e.value = append(appendInt64(e.value[:0], max(e.task.StreamTime(), 0)), value...)
-	e.bytes.Set(key, e.value)
 }

@@ -47,6 +47,7 @@ const (
 	idleFact     = "i" // clock.idle
 	closedFact   = "c" // windowAggregator.closeTime
 	emittedFact  = "e" // windowAggregator.emitted
+	oldestFact   = "o" // windowAggregator.oldest
 	sequenceFact = "q" // streamJoiner.sequence
 	newestFact   = "w" // streamSide.newest, tableHistory.newest, sortBuffer.highest
 	aloneFact    = "a" // streamSide.idleEmitted

@@ -88,3 +88,27 @@ func (kv *keyValues) put(key any, v stamped) (err error) {
 	}
 	return nil
 }
+
+// loggedBytes is one partition of a store with keyValueLayout whose entries have no codec and no time of their own.
+type loggedBytes struct {
+	Bytes
+	task   *Task
+	buffer []byte
+}
+
+func (s *step) loggedBytes(store *Store) *loggedBytes {
+	return &loggedBytes{Bytes: s.task.host.Store(store), task: s.task}
+}
+
+// get returns the value of a key, or nil. The result is valid until the next call of any store.
+func (l *loggedBytes) get(key []byte) []byte {
+	if data := l.Get(key); data != nil {
+		return data[timestampSize:]
+	}
+	return nil
+}
+
+func (l *loggedBytes) set(key, value []byte) {
+	l.buffer = append(appendInt64(l.buffer[:0], max(l.task.StreamTime(), 0)), value...)
+	l.Set(key, l.buffer)
+}

@@ -57,7 +57,6 @@ func (l windowLayout) Restore(store Bytes, record Change) error {
 	if record.Value == nil {
 		store.Delete(entryKey)
 		store.Delete(indexKey)
-		store.Delete([]byte(expiryKey))
 		return nil
 	}
 	if l.kind == plan.SessionStore {

@@ -135,6 +135,10 @@ func (a *tableAggregator) process(_ int, r Record) error {
 		}
 	}
 	if aggregate != nil && a.IsEmpty != nil && a.IsEmpty(aggregate) {
+		// A consumer that ignores deletions must not keep the last aggregate that was not empty.
+		if err := a.update(r.withValue(aggregate), current.timestamp); err != nil {
+			return err
+		}
 		aggregate = nil
 	}
 	return a.update(r.withValue(aggregate), current.timestamp)

@@ -51,7 +51,7 @@ type Config struct {
 	MaxRecordSizeHint, LatestTimeHint string
 	// Skips may be nil.
 	Skips *SkipReporter
-	// Now returns the wall time for Offset.LastSkipped. If it is nil, that time is not recorded.
+	// Now returns the wall time. If it is nil, that time is always 0, and Offset.LastSkipped is not recorded.
 	Now func() time.Time
 	// Interrupt, if not nil, is called before an operator receives a record. An error stops the task, whatever OnError
 	// says. It bounds the work for one input record, which a join or a flat map can multiply.

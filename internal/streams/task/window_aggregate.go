@@ -30,6 +30,8 @@ type windowAggregator struct {
 	closeTime, emittedTime *int64
 	// emitted is the number of windows after emittedTime that have been emitted, or noTime.
 	emitted *int64
+	// oldest is the lowest slot.time that has ever been stored, or noTime. It is nil without ReportsExpiry.
+	oldest *int64
 	// finals holds the Final nodes. If there are any, unemitted is at the first window that they have not received.
 	finals    []*step
 	unemitted *indexCursor
@@ -74,14 +76,30 @@ func newWindowAggregator(s *step, store, panes *Store, w Windows, aggregation Ag
 		a.skipEmittedByOthers()
 		a.moveCloseTime()
 	}
-	if a.ReportsExpiry && a.store.bytes.Get([]byte(expiryKey)) == nil {
-		at := a.lastExpired()
-		if a.kind == TimeWindows && at > 0 {
-			at = a.lastStart(at)
-		}
-		a.store.noteExpiry(at)
+	if a.ReportsExpiry {
+		a.initExpiry()
 	}
 	return a
+}
+
+// initExpiry writes the store's expiry entry. An existing one may be outdated, because other processes and releases may
+// have run the task since.
+func (a *windowAggregator) initExpiry() {
+	a.oldest = a.step.task.factOf(a.store.Name, oldestFact)
+	if *a.oldest == noTime && a.clock.time() >= 0 {
+		*a.oldest = 0 // Release 0.3 has not recorded it.
+	}
+	at := a.lastExpired()
+	if a.kind == TimeWindows && at > 0 {
+		at = a.lastStart(at)
+	}
+	if at < *a.oldest {
+		at = noTime
+	}
+	if data := a.store.bytes.Get([]byte(expiryKey)); data != nil {
+		at = max(at, readInt64(data))
+	}
+	a.store.noteExpiry(at)
 }
 
 // skipEmittedByOthers counts the windows as emitted that the records in the store have closed. The clock can be further
@@ -244,6 +262,9 @@ func (a *windowAggregator) applyStaged(r Record) {
 			a.store.replace(a.key, change.slot, change.data)
 		case change.data != nil:
 			a.store.insert(a.key, change.slot, change.data)
+			if a.oldest != nil && (*a.oldest == noTime || change.time < *a.oldest) {
+				*a.oldest = change.time
+			}
 		}
 		a.step.forward(Record{
 			Key: a.windowed(r.Key, change.slot), Value: change.value.value,

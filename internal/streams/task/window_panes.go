@@ -11,7 +11,8 @@ package task
 func (a *windowAggregator) addToPane(r Record) error {
 	at := slot{time: a.paneOf(r.Timestamp)}
 	add := func(aggregate any) (any, error) { return a.Add(r, aggregate) }
-	return a.updateEntry(a.panes, a.key, at, r.Timestamp, add)
+	_, err := a.updateEntry(a.panes, a.key, at, r.Timestamp, add)
+	return err
 }
 
 // firstWindowOf returns the start of the first window that includes an instant.
@@ -47,34 +48,40 @@ func (a *windowAggregator) mergePanes(limit int64) bool {
 func (a *windowAggregator) mergePane(key []byte, at slot) error {
 	pane, err := a.panes.read(key, at)
 	merge := func(aggregate any) (any, error) { return a.Merge(pane.Key, aggregate, pane.Value) }
+	var windows, total int
 	for start, last := a.span(at.time); start <= last && err == nil; start += a.hop {
-		err = a.updateEntry(a.store, key, slot{time: a.instant(start)}, pane.Timestamp, merge)
+		var size int
+		if size, err = a.updateEntry(a.store, key, slot{time: a.instant(start)}, pane.Timestamp, merge); err == nil {
+			windows, total = windows+1, total+size
+			err = a.Limit.check(windows, total)
+		}
 		a.step.task.spend()
 	}
 	a.panes.remove(key, at)
 	return err
 }
 
-// updateEntry replaces an aggregate in a store, and forwards nothing. The result of update must not be nil.
+// updateEntry replaces an aggregate in a store, and forwards nothing. It returns the size of the entry in bytes. The
+// result of update must not be nil.
 func (a *windowAggregator) updateEntry(
 	store *windowStore, key []byte, at slot, timestamp int64, update func(aggregate any) (any, error),
-) error {
+) (int, error) {
 	old, err := store.decodeStamped(store.get(key, at))
 	if err != nil {
-		return err
+		return 0, err
 	}
 	aggregate, err := update(old.value)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	data, err := store.encode(key, stamped{aggregate, max(old.timestamp, timestamp)})
 	switch {
 	case err != nil:
-		return err
+		return 0, err
 	case old.value == nil:
 		store.insert(key, at, data)
 	default:
 		store.replace(key, at, data)
 	}
-	return nil
+	return len(key) + len(data), nil
 }

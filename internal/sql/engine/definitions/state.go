@@ -253,10 +253,7 @@ func (s *State) IsDeleting(topic string) bool {
 
 // FormsCycle reports whether the output of a new query would reach its own input, directly or through other queries.
 // One record could then fill the disks.
-func (s *State) FormsCycle(v *Version) bool { return s.Reaches(v.Outputs(), v.Inputs()) }
-
-// Reaches reports whether one of the topics in to is also in from, or gets rows from one of those through queries.
-func (s *State) Reaches(from, to []string) bool {
+func (s *State) FormsCycle(v *Version) bool {
 	downstream := map[string][]string{}
 	for _, q := range s.Queries {
 		for _, other := range q.Versions() {
@@ -265,8 +262,8 @@ func (s *State) Reaches(from, to []string) bool {
 			}
 		}
 	}
-	for pending := slices.Clone(from); len(pending) > 0; pending = pending[1:] {
-		if slices.Contains(to, pending[0]) {
+	for pending := v.Outputs(); len(pending) > 0; pending = pending[1:] {
+		if slices.Contains(v.Inputs(), pending[0]) {
 			return true
 		}
 		pending = append(pending, downstream[pending[0]]...)
