@@ -232,7 +232,8 @@ func (p *proposal) checkReplacement(q *definitions.Query, next *definitions.Vers
 			}) {
 				return types.ErrInvalid.Errorf("cannot replace %s, because column %s would change for %s",
 					sink.Name, column.Name, p.call.nameQueries(dependents)).
-					WithHint("keep the column and cast it to %s, or create the new version under another name", column.Type)
+					WithHint("keep the column with the type %s, or create the new version under another name",
+						column.Type)
 			}
 		}
 	}

@@ -211,7 +211,7 @@ func TestQueryThatReadsTheProcessingLogDoesNotFeedIt(t *testing.T) {
 		a.exec(createOrders, createCopy)
 		id := a.exec("CREATE STREAM one AS SELECT reason, row_count / 0 AS x FROM ksql_processing_log").QueryID
 		// This query must not suppress the entries of the queries that read orders.
-		a.exec("INSERT INTO orders SELECT reason AS item, 1 AS n FROM ksql_processing_log WHERE 1 = 0 PARTITION BY error")
+		a.exec("INSERT INTO orders SELECT reason item, 1 n FROM ksql_processing_log WHERE 1 = 0 PARTITION BY error")
 		f.write("orders", "1", "bad")
 		f.await("1", func() string { return fmt.Sprint(a.query(id).Failed) })
 		a.exec("PAUSE " + id) // A query writes its last entries before it stops.

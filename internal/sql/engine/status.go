@@ -21,7 +21,7 @@ import (
 )
 
 // hiddenReason replaces the text of an error that could quote a value.
-const hiddenReason = "the reason is shown only to users who may read all fields of the query's sources"
+const hiddenReason = "the error is shown only to users who may read all fields of the query's sources"
 
 // lagTimeout limits the time that one statement spends on the lag of queries that are not running.
 const lagTimeout = 2 * time.Second

@@ -82,11 +82,11 @@ func sumOfElements[N number](a Args) (sum N) {
 
 // bindLegacyAverage keeps the count and the sum as its state.
 func bindLegacyAverage(g *Aggregator) error {
-	g.empty = []any{0.0, 0.0}
+	g.Parameters, g.empty = []*types.Type{types.Double}, []any{0.0, 0.0}
 	plus := func(state any, count, sum float64) (any, error) {
 		s := Args(state.([]any))
 		if s.float(0)+count == 0 {
-			return nil, nil // This discards rounding errors.
+			return nil, nil // An empty group starts again, without the rounding errors of its earlier rows.
 		}
 		return []any{s.float(0) + count, s.float(1) + sum}, nil
 	}

@@ -93,7 +93,7 @@ func (g *Aggregator) count(index int) (int, error) {
 func bindList(g *Aggregator) error {
 	limit, err := g.configuredLimit()
 	if g.call.IsSubtracted && !g.call.IsLegacy {
-		// A value beyond the limit takes the place of one that is removed.
+		// The state keeps all values, so that the result can be filled up to the limit again after a removal.
 		listOf(g, firstOf, math.MaxInt)
 		g.result = func(state any) (any, error) { return firstOf(state.([]any), limit), nil }
 	} else {

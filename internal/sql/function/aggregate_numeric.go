@@ -35,7 +35,8 @@ func basicAggregates() []*Function {
 // Differs from ksqlDB: STDDEV_SAMP returns the standard deviation. In ksqlDB, it returns the variance.
 func statisticalAggregates() []*Function {
 	return []*Function{
-		define("AVG", "Returns the mean, or NULL without values.", `AVG(qty)`, `4.0`, averageVariant()),
+		define("AVG", "Returns the mean, or NULL without values.", `AVG(qty)`, `4.0`,
+			averageVariant("x BIGINT"), averageVariant("x DECIMAL"), averageVariant("x DOUBLE")),
 		define("STDDEV_SAMPLE STDDEV", "Returns the sample standard deviation, or NULL for fewer than two values.",
 			`STDDEV_SAMPLE(qty)`, `2.0`, varianceVariant(1, true)),
 		define("STDDEV_SAMP", "Returns the same as STDDEV_SAMPLE.",
@@ -58,12 +59,16 @@ func sumsVariant(parameters string, lastTerm int, result func(*sums) any) Varian
 	})
 }
 
-func averageVariant() Variant {
-	return sumsVariant("x DOUBLE", sumX, func(s *sums) any {
-		if s.rows() == 0 {
-			return nil
-		}
-		return s.mean()
+func averageVariant(parameter string) Variant {
+	return aggregating(parameter+" -> DOUBLE", func(g *Aggregator) error {
+		scale := g.Parameters[0].Scale
+		exactly(g, sumX, (*sums).includeRow, func(s *sums) (any, error) {
+			if s.rows() == 0 {
+				return nil, nil
+			}
+			return s.mean(scale), nil
+		})
+		return nil
 	})
 }
 

@@ -219,16 +219,20 @@ func (s *sums) total(t *types.Type) (any, error) {
 	return nil, types.ErrData.Errorf("the sum is too large for BIGINT").WithHint("cast the values to DECIMAL(38, 0)")
 }
 
-// mean needs at least one row.
-func (s *sums) mean() float64 {
+// mean needs at least one row. scale is that of a DECIMAL, or 0.
+func (s *sums) mean(scale int) float64 {
 	if special := s.nonFinite(); special != 0 {
 		return special
 	}
-	return rounded(quotient(&s.terms[sumX], exactInteger(s.rows())))
+	divisor := exactInteger(s.rows())
+	if scale > 0 {
+		divisor = new(big.Float).SetInt(decimal.New(s.rows(), int32(scale)).BigInt())
+	}
+	return rounded(quotient(&s.terms[sumX], divisor))
 }
 
-// variance returns the sum of the squared deviations divided by the count minus correction, or the root of that. It
-// returns nil if there are too few rows.
+// variance returns the variance, or the standard deviation if isRoot is true. correction is 1 for a sample and 0 for a
+// population. The result is nil if there are too few rows.
 func (s *sums) variance(correction int64, isRoot bool) any {
 	switch {
 	case s.rows() <= correction:

@@ -19,7 +19,7 @@ func postgresAggregates() []*Function {
 			totalsVariant(func(t totals) (any, error) { return fitNumeric(t.sum) }),
 			aggregating("x DOUBLE -> DOUBLE", bindSum).failingOnOverflow()),
 		postgres("AVG", totalsVariant(func(t totals) (any, error) { return numericOperation('/', t.sum, t.n) }),
-			averageVariant().failingOnOverflow()),
+			averageVariant("x DOUBLE").failingOnOverflow()),
 		postgres("VAR_SAMP VARIANCE", varianceVariants(1, nil)...),
 		postgres("VAR_POP", varianceVariants(0, nil)...),
 		postgres("STDDEV_SAMP STDDEV", varianceVariants(1, unary(math.Sqrt))...),

@@ -29,7 +29,7 @@ type portal struct {
 	formats    formats
 	// sendsDescription is true in the simple protocol, where the client learns the columns from the execution.
 	sendsDescription bool
-	skipsRows        bool // true during MOVE
+	skipsRows        bool        // true during MOVE
 	copy             *copyWriter // nil unless the rows are those of COPY
 	size             int         // as charged to session.heldSize
 

@@ -92,9 +92,9 @@ func (a *analysis) prepareSubtraction() error {
 
 // checkRepeatable fails if the query subtracts rows, and has compiled more than n volatile calls.
 //
-// Differs from ksqlDB: an aggregation of a table rejects functions such as RANDOM and UNIX_TIMESTAMP() in WHERE, in
-// GROUP BY and in the arguments of aggregate functions. ksqlDB accepts them, and then subtracts other values than it
-// has added.
+// Differs from ksqlDB: an aggregation of a table rejects functions such as RANDOM and NOW in WHERE, in
+// GROUP BY and in the arguments of aggregate functions. ksqlDB accepts them, so it cannot undo a
+// changed row correctly.
 func (a *analysis) checkRepeatable(n int) error {
 	if g := a.aggregation; !g.IsSubtracted || g.IsLegacy || len(a.volatile) <= n {
 		return nil

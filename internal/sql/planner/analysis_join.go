@@ -15,7 +15,7 @@ type join struct {
 	input       *input
 	method      joinMethod
 	left, right joinSide
-	// condition is all of ON, which two rows with the same key must also fulfill. It is nil if equal keys suffice.
+	// condition is the whole ON clause. It is nil if any two rows with the same key match.
 	condition *expr.Compiled
 }
 
@@ -376,7 +376,8 @@ func (a *analysis) joinKeyForms(j *join, part int) []syntax.Expr {
 	if keepsLeftKey {
 		left = a.key[part].forms
 	}
-	// A computed key is null if any part is NULL, so the other parts of a row without a match are not in its key.
+	// If one part of a computed key is NULL, the whole key is null. The key then does not hold the other parts, so
+	// their expressions cannot stand for it.
 	isSingle := len(j.left.exprs) == 1
 	switch {
 	case j.Kind == syntax.FullJoin: // Either side can be NULL, so neither stands for the key.

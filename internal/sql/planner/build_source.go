@@ -43,7 +43,8 @@ func (b *builder) read(in *input) *flow {
 	}
 	f := &flow{
 		node: b.graph.Source(source), label: in.alias, columns: in.usedColumns(), isTable: source.IsTable,
-		placement: b.placementOf(in, keys), hasOrigins: !b.definition.IsLegacy() && b.definition.tracksOrigins(in.Source),
+		placement:  b.placementOf(in, keys),
+		hasOrigins: !b.definition.IsLegacy() && b.definition.tracksOrigins(in.Source),
 	}
 	b.explain("Read %s %s from topic %s (partitions: %d)",
 		noun(in.Kind), in.Name, in.Topic, b.definition.Partitions[in.Topic])

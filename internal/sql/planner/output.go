@@ -72,7 +72,8 @@ func (o *output) write(in *task.Node) {
 	})
 }
 
-// evaluatorFor ignores the errors of an empty group, which is about to be deleted. An example is a division by COUNT(*).
+// evaluatorFor ignores the errors of an empty group, which is about to be deleted. An example is a division by
+// COUNT(*).
 func (b *builder) evaluatorFor(r task.Record) evaluator {
 	if b.aggregation.isEmpty(r.Value) {
 		return quiet()

@@ -171,7 +171,7 @@ func (s *script) start(d *Definition) (err error) {
 		partitions = 1
 		require.Len(s.t, s.query.Topology.Subtopologies, 1)
 	}
-	config := task.Config{OnError: s.query.OnError}
+	config := task.Config{OnError: s.query.OnError, Now: func() time.Time { return s.driver.Now() }}
 	if s.query.NeedsIdleTimeout {
 		config.IdleTimeout = time.Second
 	}

@@ -20,7 +20,7 @@ import (
 
 // The comparison with DuckDB is exact, with these allowances:
 //
-//   - DuckDB fails if a number overflows, where Moldau's integers wrap around and its deviations become infinite. It
+//   - DuckDB fails if a number overflows, where Moldau's deviations become infinite. It
 //     also fails for a DECIMAL with too many digits. Such queries are counted and not compared.
 //   - The templates of the operators and the aggregates translate what the dialects define differently.
 //   - DuckDB rounds after each addition of a DOUBLE, so its sums depend on the order of the rows. The error of a sum of

@@ -9,7 +9,8 @@ const (
 	lateRows exclusion = "late-rows"
 	// A stream-table join uses the row that the table had at the time. The tables get all their rows first.
 	tableHistory exclusion = "table-history"
-	// Without GRACE PERIOD, an outer join of streams emits a row before its match arrives. These joins get one.
+	// Without GRACE PERIOD, an outer join of streams emits a row before its match arrives. The generator always
+	// adds a grace period.
 	eagerOuterJoins exclusion = "eager-outer-joins"
 	// A selected column of a join's condition can become the key, which has a value even if its side has no row. Such
 	// columns are selected with AS_VALUE.

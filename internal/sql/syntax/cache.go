@@ -122,7 +122,7 @@ type slot struct {
 	position *lexer.Position
 }
 
-// findSlots adds the placeholders in v.
+// findSlots adds a slot to t.slots for each placeholder in v.
 func (t *template) findSlots(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Pointer, reflect.Interface:

@@ -229,7 +229,8 @@ func (c *clock) tick(now time.Time) {
 	}
 	caughtUp, limit, start := now, oldestHeld(c.earlier), int64(maxTimestamp)
 	for _, in := range c.inputs {
-		limit, start = min(limit, in.idleLimit), min(start, in.idleStart)
+		limit = min(limit, in.idleLimit)
+		start = min(start, in.idleStart)
 		if in.caughtUpAt.Before(caughtUp) {
 			caughtUp = in.caughtUpAt
 		}

@@ -141,7 +141,8 @@ func (t *originTable) rememberDeletion(origin rowOrigin) {
 		}
 		t.origins.Delete(index)
 		t.key = append(t.key[:1], index[indexHeaderSize:]...)
-		if data := t.origins.get(t.key); len(data) > originSize && readInt64(data[originSize:]) == readInt64(index[1:]) {
+		data := t.origins.get(t.key)
+		if len(data) > originSize && readInt64(data[originSize:]) == readInt64(index[1:]) {
 			t.origins.Delete(t.key)
 		}
 	}

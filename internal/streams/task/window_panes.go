@@ -52,7 +52,8 @@ func (a *windowAggregator) mergePane(key []byte, at slot) error {
 	for start, last := a.span(at.time); start <= last && err == nil; start += a.hop {
 		var size int
 		if size, err = a.updateEntry(a.store, key, slot{time: a.instant(start)}, pane.Timestamp, merge); err == nil {
-			windows, total = windows+1, total+size
+			windows++
+			total += size
 			err = a.Limit.check(windows, total)
 		}
 		a.step.task.spend()

@@ -54,7 +54,8 @@ func startJoin(p *platform) {
 func startWindow(p *platform) {
 	p.sql(`SET 'ksql.idle.timeout.ms'='%d';
 		CREATE TABLE IF NOT EXISTS revenue WITH (KAFKA_TOPIC='%s', RETENTION_MS=-1) AS
-		SELECT region, AS_VALUE(region) AS name, WINDOWSTART AS began, COUNT(*) AS orders, SUM(cents) AS cents
+		SELECT region, AS_VALUE(region) AS name, WINDOWSTART AS began, COUNT(*) AS orders, SUM(cents) AS cents,
+		COUNT(DISTINCT id) FILTER (WHERE id IS NOT NULL) AS ids
 		FROM sales WINDOW TUMBLING (SIZE %d MINUTES, RETENTION %d DAYS) GROUP BY region EMIT FINAL;`,
 		queryIdleTimeout.Milliseconds(), revenueTopic, int(queryWindow.Minutes()), p.windowRetentionDays)
 
@@ -62,6 +63,9 @@ func startWindow(p *platform) {
 		row, err := decodeJSON(r.Value)
 		if err != nil {
 			return "", nil, err
+		}
+		if row.text("IDS") != row.text("ORDERS") {
+			return "", nil, fmt.Errorf("the distinct count differs from the number of orders: %v", row)
 		}
 		key := windowKey(row.text("NAME"), row.number(p.t, "BEGAN"), queryWindow)
 		return key, record{"orders": row["ORDERS"], "cents": row["CENTS"]}, nil

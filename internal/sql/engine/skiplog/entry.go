@@ -69,7 +69,7 @@ const (
 // Differs from ksqlDB: KSQL_PROCESSING_LOG always exists and includes the rows, but shows a user only the entries of
 // queries whose sources that user may read. It has further columns with the reason and the offset, and a limit for each
 // query. It has no entries of push queries or of failures that stop a query, and SHOW STREAMS does not list it. Of the
-// settings ksql.logging.processing.*, only rows.include has an effect. ksqlDB shows all entries to every reader.
+// settings `ksql.logging.processing.*`, only rows.include has an effect. ksqlDB shows all entries to every reader.
 func Source(topic string) *catalog.Source {
 	text := func(name string) types.Field { return types.Field{Name: name, Type: types.String} }
 	group := func(name string, fields ...types.Field) types.Field {

@@ -85,6 +85,12 @@ def test_asyncpg(url):
             await connection.execute("SET statement_timeout = 60000")
             return [row["id"] async for row in connection.cursor("SELECT id FROM samples ORDER BY id", prefetch=1)]
 
+    async def skip_a_row():
+        async with pool.acquire() as connection, connection.transaction():
+            cursor = await connection.cursor("SELECT id FROM samples ORDER BY id")
+            await cursor.forward(1)
+            return (await cursor.fetchrow())["id"]
+
     async def create_pool():
         return await asyncpg.create_pool(url)
 
@@ -93,6 +99,9 @@ def test_asyncpg(url):
         pool = runner.run(create_pool())
         check_queries(lambda *args: runner.run(fetch(*args)), asyncpg.UndefinedTableError, ROW | JSON_AS_TEXT)
         check([1, 2], runner.run(use_cursor()))
+        check(2, runner.run(skip_a_row()))
+        check(str(UUID(int=1)), runner.run(pool.fetchval("SELECT $1::uuid", UUID(int=1))))
+        check(True, runner.run(pool.fetchval("SELECT $1::uuid = ANY($2::uuid[])", UUID(int=1), [UUID(int=1)])))
         check("0ms", runner.run(pool.fetchval("SHOW statement_timeout")), "a setting after the reset of the pool")
         check(1, len(backends), "connections")
         runner.run(pool.close())
