@@ -181,6 +181,9 @@ func (a aggregator) applyHaving(key any, g *group) error {
 	if a.having == nil {
 		return nil
 	}
+	if a.isEmpty(g) {
+		a.evaluator = quiet()
+	}
 	row, err := a.row(key, g)
 	if err == nil {
 		g.isVisible, err = a.test(a.having, row)

@@ -194,8 +194,8 @@ func (p *Planner) createAs(ctx context.Context, c *syntax.CreateAs) (*Change, er
 
 // keepNulls makes a new table in Protobuf tell NULL from 0. old is the table that it replaces, or nil.
 //
-// Differs from ksqlDB: CREATE TABLE AS SELECT writes optional fields in Protobuf, unless it names or inherits another
-// representation or a schema ID. In ksqlDB, NULL becomes 0 or an empty string by default.
+// Differs from ksqlDB: CREATE TABLE AS SELECT writes optional fields in Protobuf by default, so NULL stays NULL. In
+// ksqlDB, it becomes 0 or an empty string by default.
 func keepNulls(sink, old *catalog.Source) {
 	f := &sink.ValueFormat
 	switch {

@@ -57,6 +57,9 @@ func (o *output) write(in *task.Node) {
 		}
 		e := b.evaluatorFor(r)
 		values, timestamp, err := o.project(e, r)
+		if err != nil && b.aggregation.isEmpty(r.Value) {
+			return r, false, nil // For example, its TIMESTAMP column is NULL. The deletion follows.
+		}
 		if err == nil && nullDeletesRow && values[0] == nil {
 			e.onError(0, errNullDeletesRow)
 		}

@@ -27,7 +27,8 @@ func hintFor(err error) string {
 	case is(instance.ErrPanic):
 		return "this is a bug in Moldau; please report it with the statement and the node's log"
 	case is(instance.ErrTopicsMismatch):
-		return "the number of partitions of an input topic has changed; repeat the query with CREATE OR REPLACE"
+		return "the number of partitions of an input topic has changed; repeat the query with CREATE OR REPLACE, " +
+			"or drop a SOURCE table and create it again"
 	case is(instance.ErrStateMismatch):
 		return "drop the query's table or stream and create it again; to keep the state as it is, PAUSE the query, " +
 			"set all offsets of its group with 'moldau groups reset', and RESUME it"

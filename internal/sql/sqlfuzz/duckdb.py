@@ -21,6 +21,8 @@ def encode(value):
 
 
 connection = duckdb.connect(config={"threads": 1})
+# With this optimizer, DuckDB gets some comparisons with a constant NaN wrong.
+connection.execute("SET disabled_optimizers = 'expression_rewriter'")
 connection.execute("CREATE MACRO finite_abs(x) AS IF(isfinite(x::DOUBLE), abs(x::DOUBLE), 0)")
 for line in sys.stdin:
     try:

@@ -39,8 +39,6 @@ type alignment struct {
 	// caughtUpAt is the start of the last complete round, and idleLimit is how far it lets an idle clock advance.
 	caughtUpAt time.Time
 	idleLimit  int64
-	// idleStart is the event time from which an idle clock may start, even if the input has had no such record.
-	idleStart int64
 	// alignedWork is the value of Task.work that the time limit fully reflects.
 	alignedWork int64
 	// originEnds is that of the last complete round, and originsGrewAt is the start of the first round that had it.
@@ -172,10 +170,6 @@ func (in *Input) finishRound(r *round) {
 	if r.originEnds != in.originEnds {
 		in.originEnds = r.originEnds
 		in.originsGrewAt = r.began
-	}
-	// The later records of the origins have gone to other partitions, which says nothing about the time of this one.
-	if n := in.step.node; r.skipsOrigins() && n.Topic.Repartition && !n.isRelocation {
-		in.idleStart = r.originTime
 	}
 	// An operator can be idle because its records are filtered out, or go to other partitions. While the producers are
 	// active, their records show the event time better than the wall clock does.

@@ -211,8 +211,7 @@ func (t *Task) NeedsTicks() bool { return t.config.IdleTimeout > 0 && t.OldestHe
 //
 // An operator is idle when it has had no record for the idle timeout. Its stream time then advances as fast as the wall
 // clock, but never beyond it, and never beyond a record that is known to be on its way. It does not jump to the wall
-// clock, because a pause in an import of old records would then make all remaining records late. After a repartition,
-// it does jump to the event time that the earlier tasks have reached.
+// clock, because a pause in an import of old records would then make all remaining records late.
 //
 // Differs from Kafka: in package streams, stream time advances with the wall clock while an operator has no input and
 // holds back a result, so the last window closes without a later record. In Kafka Streams, only a record advances
@@ -227,16 +226,15 @@ func (c *clock) tick(now time.Time) {
 	if _, isWaiting := c.owner.oldestHeld(); timeout <= 0 || !isWaiting {
 		return
 	}
-	caughtUp, limit, start := now, oldestHeld(c.earlier), int64(maxTimestamp)
+	caughtUp, limit := now, oldestHeld(c.earlier)
 	for _, in := range c.inputs {
 		limit = min(limit, in.idleLimit)
-		start = min(start, in.idleStart)
 		if in.caughtUpAt.Before(caughtUp) {
 			caughtUp = in.caughtUpAt
 		}
 	}
 	if idle := caughtUp.Sub(c.idleSince); idle >= timeout {
-		*c.idle = max(*c.idle, min(max(max(c.base, *c.now)+idle.Milliseconds(), start), caughtUp.UnixMilli(), limit))
+		*c.idle = max(*c.idle, min(max(c.base, *c.now)+idle.Milliseconds(), caughtUp.UnixMilli(), limit))
 		*c.reached = max(*c.reached, *c.idle)
 		c.owner.advance()
 	}

@@ -178,19 +178,6 @@ func TestOperatorIsNotIdleWhileItsSourceIsActive(t *testing.T) {
 	f.play("in:k=a@3 in:k=a@10 -> k=0-10||@3")
 }
 
-func TestIdleOperatorFollowsTheRecordsOfOtherPartitions(t *testing.T) {
-	f := newFixture(t, 2, closeWhenIdle, func(b *task.Builder) *task.Node {
-		return finalTally(b, byInitial(b, streamOf(b, "in"), "first"), tumbling(100_000, 0))
-	})
-	f.check(f.Advance(time.Hour))
-	f.play("in:k=a@1 in:k=b@1 in:k=c@1 in:k=d@1 ->")
-	closed := f.send("in:k=a@100000")
-	f.check(f.Advance(10 * time.Second))
-	if all := closed + " " + f.send(""); strings.Count(closed, "0-100000") == 4 || strings.Count(all, "0-100000") != 4 {
-		t.Errorf("got %q at first, and %q in the end", closed, all)
-	}
-}
-
 func TestWorkThatBecomesDueTogetherIsDoneInPieces(t *testing.T) {
 	const n, maxPiece = 2500, 1000
 	for _, c := range []struct {

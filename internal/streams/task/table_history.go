@@ -89,10 +89,55 @@ func (in *Input) needsHistory() bool {
 	return in.hasUnorderedRecords() || in.step.task.config.StopsEarly || readsRelocatedStream
 }
 
+func (h *tableHistory) isNeeded() bool {
+	t := h.rows.task
+	return t.config.AlignTime && !t.isLoading && slices.ContainsFunc(t.inputs, (*Input).needsHistory)
+}
+
+// saveEarlier adds a version of a row that arrives after it has been replaced. replacedAt is the time of the key's
+// latest change. The value of version is nil for a deletion.
+func (h *tableHistory) saveEarlier(key any, version stamped, replacedAt int64) (err error) {
+	if !h.isNeeded() || version.timestamp >= replacedAt {
+		return nil
+	}
+	if h.key, err = h.rows.EncodeKey(h.key[:0], key); err != nil {
+		return err
+	}
+	// The version takes the place of the row before the next change. That row moves to an entry at the version's time.
+	at, next := slot{time: version.timestamp}, slot{time: replacedAt}
+	var before []byte
+	later := h.entries.scan(h.key, at.time+1, maxTimestamp)
+	if len(later) > 0 {
+		next = later[0].slot
+		before = later[0].data[timestampSize:]
+	}
+	if len(before) > 0 && readInt64(before) > at.time {
+		return nil // The entry of a change in between has expired, so no record needs this version any more.
+	}
+	h.data = appendInt64(h.data[:0], next.time)
+	if version.value != nil {
+		if h.data, err = h.rows.encodeStamped(h.data, version); err != nil {
+			return err
+		}
+	}
+	if err := h.checkSize(); err != nil {
+		return err
+	}
+	if len(later) > 0 {
+		h.entries.replace(h.key, next, h.data)
+	} else {
+		h.entries.insert(h.key, next, h.data)
+	}
+	if h.entries.get(h.key, at) == nil {
+		h.entries.insert(h.key, at, append(appendInt64(nil, at.time), before...))
+	}
+	*h.newest = max(*h.newest, next.time)
+	return nil
+}
+
 // save must be called before the row of a key changes, with the time of the change.
 func (h *tableHistory) save(key any, at int64) (err error) {
-	t := h.rows.task
-	if !t.config.AlignTime || t.isLoading || !slices.ContainsFunc(t.inputs, (*Input).needsHistory) {
+	if !h.isNeeded() {
 		return nil
 	}
 	if h.key, err = h.rows.EncodeKey(h.key[:0], key); err != nil {
@@ -102,7 +147,7 @@ func (h *tableHistory) save(key any, at int64) (err error) {
 		return nil
 	}
 	h.data = append(appendInt64(h.data[:0], at), h.rows.bytes.Get(h.key)...)
-	if err := t.checkSize(h.entries.Changelog, len(h.key)+len(h.data)+h.entries.layout.secondSize()); err != nil {
+	if err := h.checkSize(); err != nil {
 		return err
 	}
 	if at < *h.newest {
@@ -115,6 +160,11 @@ func (h *tableHistory) save(key any, at int64) (err error) {
 	h.entries.insert(h.key, slot{time: at}, h.data)
 	*h.newest = max(*h.newest, at)
 	return nil
+}
+
+// checkSize fails if the entry in h.key and h.data is too large for the changelog.
+func (h *tableHistory) checkSize() error {
+	return h.rows.task.checkSize(h.entries.Changelog, len(h.key)+len(h.data)+h.entries.layout.secondSize())
 }
 
 // get returns the row that a key had at a time.

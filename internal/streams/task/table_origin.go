@@ -1,6 +1,7 @@
 package task
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"slices"
@@ -13,25 +14,29 @@ import (
 
 // The topic of a table has one key in several partitions if it has got more partitions, if its producers use different
 // partitioners, or if the schema of its keys has changed. The records of such a key reach their task in any order. The
-// origin of each record then decides: within a partition the later offset wins, and between two partitions the later
-// timestamp does.
+// row is then the last record of the key in the partition that has its highest timestamp. If two partitions have the
+// same one, the higher partition wins. This result does not depend on the order of arrival.
 
 const (
 	// originHeader holds the origin of a record between MarkOrigin and ToTableByOrigin.
 	originHeader = "__origin"
 	originSize   = 4 + timestampSize
-	// deletionMemory is the wall time for which a task remembers the origin of a tombstone. It bounds how far the task
-	// of one partition may lag behind that of another one.
+	// deletionMemory is the wall time for which a task remembers the origin of a tombstone. An older record of the key
+	// that arrives after that time restores the row.
 	deletionMemory = 7 * 24 * time.Hour
 
 	originPrefix   = 'o'
 	deletionPrefix = 'd'
 )
 
-// rowOrigin is the partition and the timestamp of a record in the topic of a table.
+// rowOrigin is a partition of a table's topic, and the highest timestamp of a key's records in that partition.
 type rowOrigin struct {
 	partition int32
 	timestamp int64
+}
+
+func (o rowOrigin) isBefore(other rowOrigin) bool {
+	return cmp.Or(cmp.Compare(o.timestamp, other.timestamp), cmp.Compare(o.partition, other.partition)) < 0
 }
 
 func (o rowOrigin) append(dst []byte) []byte {
@@ -54,7 +59,7 @@ func (b *Builder) MarkOrigin(in *Node) *Node {
 }
 
 // ToTableByOrigin is like ToTable for the records of MarkOrigin, after Relocate or RepartitionTable. It ignores a
-// record if the latest record of its key is from another partition and has a later timestamp.
+// record if another partition has had a later one with the same key.
 func (b *Builder) ToTableByOrigin(in *Node, name string, codecs Codecs) *Node {
 	origins := b.newStore(name+"-origins", plan.InternalStore, keyValueLayout{}, codecs)
 	origins.Formats.Value = "origin"
@@ -69,10 +74,10 @@ func (b *Builder) ToTableByOrigin(in *Node, name string, codecs Codecs) *Node {
 
 // originTable is the processor of ToTableByOrigin. Its second store has these entries:
 //
-//	'o' | key               the origin of the key's latest record, and the wall time if that is a tombstone
+//	'o' | key               the key's rowOrigin; for a deleted key, also the wall time of the deletion
 //	'd' | wall time | key   empty; an index of the tombstones
 //
-// The usual row needs no entry, because it is from the task's own partition and has the timestamp of its record.
+// Most rows have no entry. Their origin is the task's own partition, and the timestamp that is stored with the row.
 type originTable struct {
 	storedTable
 	origins   *loggedBytes
@@ -95,8 +100,10 @@ func (t *originTable) process(_ int, r Record) (err error) {
 		return err
 	}
 	latest, hasEntry := t.latestOrigin(origin)
-	if latest.partition != origin.partition && latest.timestamp > origin.timestamp {
-		return nil
+	if latest.partition == origin.partition {
+		origin.timestamp = max(origin.timestamp, latest.timestamp)
+	} else if origin.isBefore(latest) {
+		return t.saveReplaced(r, latest)
 	}
 	if err := t.update(r, noTime); err != nil {
 		return err
@@ -113,17 +120,27 @@ func (t *originTable) process(_ int, r Record) (err error) {
 	return nil
 }
 
-// latestOrigin returns the origin of the latest record of t.key. It returns next if no record can take precedence.
+// latestOrigin returns the origin of the current row or tombstone of t.key. It returns next for an unknown key.
 func (t *originTable) latestOrigin(next rowOrigin) (_ rowOrigin, hasEntry bool) {
 	if data := t.origins.get(t.key); data != nil {
 		return readOrigin(data), true
 	}
-	if own := t.step.task.partition; next.partition != own {
-		if row := t.store.bytes.Get(t.key[1:]); row != nil {
-			return rowOrigin{own, readInt64(row)}, false
-		}
+	if row := t.store.bytes.Get(t.key[1:]); row != nil {
+		return rowOrigin{t.step.task.partition, readInt64(row)}, false
 	}
 	return next, false
+}
+
+// saveReplaced keeps a record that a later one has replaced for the stream-table joins that still need it.
+func (t *originTable) saveReplaced(r Record, latest rowOrigin) error {
+	if t.history == nil {
+		return nil
+	}
+	replacedAt := latest.timestamp
+	if row := t.store.bytes.Get(t.key[1:]); row != nil {
+		replacedAt = readInt64(row) // The event time can differ from the timestamp of the record.
+	}
+	return t.history.saveEarlier(r.Key, stamped{r.Value, r.Timestamp}, replacedAt)
 }
 
 // rememberDeletion stores the origin of a tombstone. It also forgets up to two old ones, which keeps the store bounded.

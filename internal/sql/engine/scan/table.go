@@ -1,6 +1,7 @@
 package scan
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"hash/maphash"
@@ -16,7 +17,7 @@ import (
 const KeyMemory = 100
 
 // Latest calls visit for the latest record of each key, unless that record is a tombstone. If a key occurs in several
-// partitions, the record with the highest timestamp is the latest.
+// partitions, the one with its highest timestamp has the latest record. task.Builder.ToTableByOrigin has the same rule.
 //
 // Latest reads the topic twice: first to find the offsets, and then to visit them. If the topic has more than maxKeys
 // keys, it repeats both for one range of key hashes after another.
@@ -79,7 +80,7 @@ func (p *pass) diff(ctx context.Context, source, target *Topic, partition int, e
 // digest stands for a key or a value. Its seeds are random, so a producer cannot cause a collision.
 type digest [2]uint64
 
-// row locates the latest record of a key.
+// row locates the latest record of a key. timestamp is the highest one of the key in that partition.
 type row struct {
 	offset, timestamp int64
 	value             digest
@@ -136,7 +137,11 @@ func (p *pass) index(ctx context.Context, t *Topic, ranges []fetch.Range) (map[d
 		if identity == nil || !p.covers(key) {
 			return nil
 		}
-		if old, ok := rows[key]; !ok || old.partition == r.Partition || old.timestamp <= timestamp {
+		old, ok := rows[key]
+		if ok && old.partition == r.Partition {
+			timestamp = max(timestamp, old.timestamp)
+		}
+		if !ok || cmp.Or(cmp.Compare(timestamp, old.timestamp), cmp.Compare(r.Partition, old.partition)) >= 0 {
 			rows[key] = row{r.Offset, timestamp, p.digest(r.Value), r.Partition, r.Value == nil}
 		}
 		if len(rows) > p.maxKeys {
