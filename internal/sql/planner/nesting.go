@@ -25,8 +25,8 @@ func (p *Planner) checkNesting(ctx context.Context, q *syntax.Select) (err error
 			err = p.splitError(ctx, n, "a subquery in FROM", cmp.Or(n.Alias, "SUBQUERY"), n.Columns, n.Query)
 		case *syntax.Subquery:
 			err = syntax.Errorf(n, "a continuous query cannot have a subquery in an expression").
-				WithHint("if the subquery is correlated by a column, create a table that is grouped by it and join that; "+
-					"otherwise see %s", flinkGuide)
+				WithHint("if the subquery is correlated by a column, create a table that is grouped by it "+
+					"and join that; otherwise see %s", flinkGuide)
 		case *syntax.Call:
 			if n.Over != nil {
 				err = syntax.Errorf(n, "a continuous query cannot have OVER").WithHint("for one result per key, use "+

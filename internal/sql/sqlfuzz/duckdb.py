@@ -21,8 +21,8 @@ def encode(value):
 
 
 connection = duckdb.connect(config={"threads": 1})
-# With this optimizer, DuckDB gets some comparisons with a constant NaN wrong.
-connection.execute("SET disabled_optimizers = 'expression_rewriter'")
+# DuckDB's optimizer gets some comparisons with a constant NaN wrong.
+connection.execute("PRAGMA disable_optimizer")
 connection.execute("CREATE MACRO finite_abs(x) AS IF(isfinite(x::DOUBLE), abs(x::DOUBLE), 0)")
 for line in sys.stdin:
     try:
