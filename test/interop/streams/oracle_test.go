@@ -50,7 +50,7 @@ func TestGeneratorKnowsEveryOperator(t *testing.T) {
 	// Process has no twin in Java, and GroupTable is part of AggregateTable. All nodes have a Sink.
 	known := []string{"Build", "Errorf", "Process", "GroupTable", "GlobalTable", "Sink"}
 	// Package streams does not offer these methods. Only SQL uses them, and the tests in internal/sql cover them.
-	known = append(known, "Relocate", "RepartitionTable", "Rewrite", "SingleTask")
+	known = append(known, "MarkOrigin", "Relocate", "RepartitionTable", "Rewrite", "SingleTask", "ToTableByOrigin")
 	// Only aligned event time uses these methods, and Java has no such mode. Package task tests them.
 	known = append(known, "KeepTableHistory", "SortInput")
 	// Java's DSL has no such operators. Package streams tests them.
