@@ -179,9 +179,9 @@ func (p *proposal) replaceQuery(q *definitions.Query, next definitions.Version, 
 	}
 	// The statement of a version from release 0.3 now has another plan, but must still cancel a replacement.
 	cancelsForOldVersion := q.Replacement != nil && next.Statement == q.Current.Statement &&
-		q.Current.Plan.IsLegacy() && !next.IsEquivalent(&q.Replacement.Next)
+		q.Current.Plan.IsLegacy() && !next.Plan.IsLegacy() && !next.IsEquivalent(&q.Replacement.Next)
 	switch {
-	case next.IsEquivalent(&q.Current), cancelsForOldVersion && !next.Plan.IsLegacy():
+	case next.IsEquivalent(&q.Current), cancelsForOldVersion:
 		// The version keeps its creator, who may be a deleted user with the same name.
 		if _, err := p.call.engine.accessOf(creatorOf(&q.Current)).grantVersion(p.call.ctx, &q.Current); err != nil {
 			return err

@@ -33,7 +33,7 @@ This page lists the operators and the functions of ´moldau sql´. In the shell,
 
 | Operator | Meaning |
 |---|---|
-| ´+´ ´-´ ´*´ ´/´ ´%´ | Arithmetic. Integers wrap around on overflow, and their quotient is rounded towards zero. |
+| ´+´ ´-´ ´*´ ´/´ ´%´ | Arithmetic. An integer overflow is an error. A quotient of integers is rounded towards zero. |
 | ´&´ | Bitwise AND of integers. |
 | <code>&#124;&#124;</code> | Concatenation of strings, bytes or arrays. ´+´ also concatenates strings. |
 | ´=´ ´<>´ ´<´ ´<=´ ´>´ ´>=´ ´BETWEEN´ ´IN´ | Comparison. A comparison with NULL is NULL. |

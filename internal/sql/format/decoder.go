@@ -129,7 +129,7 @@ func (d *Decoder) Decode(r *kgo.Record, row []any) (meta Meta, err error) {
 		return Meta{}, err
 	}
 	if meta.HasKey && d.warning.isWanted() && d.unmaskedKey == d.key.codec {
-		d.checkKey(d.key.withID(key, r.Headers))
+		d.checkKey(key)
 	}
 	if meta.HasValue, err = d.value.decode(r.Value, r.Headers, d.mask.HidesValue(r), row); err != nil {
 		return Meta{}, err

@@ -99,6 +99,9 @@ func (s *session) prepare(ctx context.Context, st *statement, declared []uint32)
 	}
 	st.setColumns(header.Columns)
 	st.parameters = make([]*pgcatalog.Type, len(header.Parameters))
+	if len(header.Parameters) == 0 {
+		return nil
+	}
 	uuids := uuidParameters(st.text)
 	for i, inferred := range header.Parameters {
 		st.parameters[i] = pgcatalog.TypeOf(inferred)

@@ -92,7 +92,9 @@ func (b *builder) place(f *flow, target placement, name string) {
 	b.describeInternalTopic(name, f)
 	toTable := b.graph.ToTable
 	if f.hasOrigins {
-		f.node, toTable, f.hasOrigins = b.graph.MarkOrigin(f.node), b.graph.ToTableByOrigin, false
+		f.node = b.graph.MarkOrigin(f.node)
+		toTable = b.graph.ToTableByOrigin
+		f.hasOrigins = false
 	}
 	switch {
 	case b.isSingleTask:
