@@ -32,7 +32,7 @@ const (
 	// scalePartitions is the number of partitions of each topic. One command creates topicsPerCommand topics.
 	scalePartitions  = 100
 	topicsPerCommand = 50
-	// scaleRecords is the number of records that are written to the first topic after each step.
+	// scaleRecords is the number of records that are written to the last topic after each step.
 	scaleRecords = 2000
 	// scaleTimeout limits each step. All nodes share the CPUs of one machine, so a step can take minutes.
 	scaleTimeout = 30 * time.Minute
@@ -46,6 +46,8 @@ type largeCluster struct {
 	controllers, brokers []*broker
 	// httpAddr is the HTTP listener of the last broker, which is not in the rack that fails.
 	httpAddr string
+	// lastTopic is the topic that gets the records. The controller changes its partitions last after a failure.
+	lastTopic string
 	// written counts the acknowledged records.
 	written int64
 }
@@ -203,6 +205,7 @@ func scaleTopic(n int) string { return fmt.Sprintf("scale-%05d", n) }
 
 // createTopics returns a step that creates the topics.
 func (c *largeCluster) createTopics(topics int) step {
+	c.lastTopic = scaleTopic(topics - 1)
 	var requests []step
 	for first := 0; first < topics; first += topicsPerCommand {
 		args := []string{
@@ -238,7 +241,7 @@ func (c *largeCluster) awaitLogs(topics int) step {
 	}
 }
 
-// write writes records to all partitions of the first topic with a new client that has default settings.
+// write writes records to all partitions of the last topic with a new client that has default settings.
 func (c *largeCluster) write(ctx context.Context) error {
 	client, err := kgo.NewClient(kgo.SeedBrokers(c.seeds()...), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	if err != nil {
@@ -247,13 +250,13 @@ func (c *largeCluster) write(ctx context.Context) error {
 	defer client.Close()
 	records := make([]*kgo.Record, scaleRecords)
 	for n := range records {
-		records[n] = &kgo.Record{Topic: scaleTopic(0), Partition: int32(n % scalePartitions), Value: []byte("v")}
+		records[n] = &kgo.Record{Topic: c.lastTopic, Partition: int32(n % scalePartitions), Value: []byte("v")}
 	}
 	c.written += scaleRecords
 	return client.ProduceSync(ctx, records...).FirstErr()
 }
 
-// checkRecords returns an error unless the first topic has exactly as many records as were written.
+// checkRecords returns an error unless the last topic has exactly as many records as were written.
 func (c *largeCluster) checkRecords(ctx context.Context) error {
 	client, err := kgo.NewClient(kgo.SeedBrokers(c.seeds()...))
 	if err != nil {
@@ -261,7 +264,7 @@ func (c *largeCluster) checkRecords(ctx context.Context) error {
 	}
 	defer client.Close()
 	for {
-		ends, err := kadm.NewClient(client).ListEndOffsets(ctx, scaleTopic(0))
+		ends, err := kadm.NewClient(client).ListEndOffsets(ctx, c.lastTopic)
 		if err = cmp.Or(err, ends.Error()); err != nil && pause.For(ctx, pollInterval) == nil {
 			continue // The leadership may be returning to the preferred replicas.
 		}

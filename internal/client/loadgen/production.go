@@ -47,8 +47,8 @@ type ProductionOptions struct {
 }
 
 const (
-	// dueHeader names the header that has the scheduled send time of a record.
-	dueHeader = "due"
+	// stampHeader names the header that has the scheduled send time of a record and its number, in eight bytes each.
+	stampHeader = "stamp"
 	// distinctValueBytes is the total size of the values that the producers repeat. It exceeds the size of any batch,
 	// so that the repetition does not help the compression.
 	distinctValueBytes = 4 << 20
@@ -95,7 +95,7 @@ type production struct {
 	values  [][]byte
 	// producing counts the producers that have not finished.
 	producing sync.WaitGroup
-	// undelivered is the number of acknowledged records times the number of groups, less the records received.
+	// undelivered is the number of acknowledged records times the number of groups, less their first deliveries.
 	undelivered     atomic.Int64
 	compressedBytes atomic.Int64
 }
@@ -110,13 +110,16 @@ func (p *production) connect(ctx context.Context) (workers []func(context.Contex
 	})
 	for g := range o.Groups {
 		p.groups = append(p.groups, fmt.Sprint(p.topic.name, "-", g))
+		received := &receipts{producers: uint64(o.Producers), next: map[[2]uint64]uint64{}}
 		for range o.Members {
 			member, err := p.newClient(p.consumerOptions(p.groups[g])...)
 			if err != nil {
 				return nil, err
 			}
 			shard := p.run.meter.shard(len(workers))
-			workers = append(workers, func(context.Context) error { return p.consume(delivering, member, shard) })
+			workers = append(workers, func(context.Context) error {
+				return p.consume(delivering, member, received, shard)
+			})
 		}
 	}
 	random := rand.New(rand.NewPCG(1, 2))
@@ -222,7 +225,7 @@ func (p *production) OnProduceBatchWritten(_ kgo.BrokerMetadata, _ string, _ int
 }
 
 // consume measures the latency of the records that a member of a group receives, until ctx is done.
-func (p *production) consume(ctx context.Context, member *kgo.Client, shard *shard) error {
+func (p *production) consume(ctx context.Context, member *kgo.Client, received *receipts, shard *shard) error {
 	for {
 		fetches := member.PollFetches(ctx)
 		if ctx.Err() != nil {
@@ -233,13 +236,49 @@ func (p *production) consume(ctx context.Context, member *kgo.Client, shard *sha
 		}
 		now := p.run.now()
 		for r := range fetches.RecordsAll() {
-			if len(r.Headers) != 1 || len(r.Headers[0].Value) != stampSize {
+			if len(r.Headers) != 1 || len(r.Headers[0].Value) != 2*stampSize {
 				return fmt.Errorf("another client has written to topic %s", p.topic.name)
 			}
-			p.run.observeDelivery(shard, time.Duration(binary.BigEndian.Uint64(r.Headers[0].Value)), now)
+			if due, number := readStamp(r); received.add(r.Partition, number) {
+				p.run.observeDelivery(shard, due, now)
+				p.undelivered.Add(-1)
+			}
 		}
-		p.undelivered.Add(-int64(fetches.NumRecords()))
 	}
+}
+
+func newStamp(due time.Duration, number uint64) []kgo.RecordHeader {
+	stamp := binary.BigEndian.AppendUint64(make([]byte, 0, 2*stampSize), uint64(due))
+	return []kgo.RecordHeader{{Key: stampHeader, Value: binary.BigEndian.AppendUint64(stamp, number)}}
+}
+
+func readStamp(r *kgo.Record) (due time.Duration, number uint64) {
+	stamp := r.Headers[0].Value
+	return time.Duration(binary.BigEndian.Uint64(stamp)), binary.BigEndian.Uint64(stamp[stampSize:])
+}
+
+// receipts recognizes the records that a group receives again, for example after a rebalance. If they counted, they
+// would hide missing records.
+//
+// The number of a record, modulo the number of producers, is its producer. The numbers of one producer increase within
+// each partition.
+type receipts struct {
+	mu        sync.Mutex
+	producers uint64
+	// next holds the least number that is new, for each partition and producer.
+	next map[[2]uint64]uint64
+}
+
+// add reports whether the group receives the record for the first time.
+func (r *receipts) add(partition int32, number uint64) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	key := [2]uint64{uint64(partition), number % r.producers}
+	isNew := number >= r.next[key]
+	if isNew {
+		r.next[key] = number + 1
+	}
+	return isNew
 }
 
 // libraryProducer sends the records of one producer of a production run.
@@ -308,10 +347,11 @@ func (l *libraryProducer) sendUntil(ctx context.Context, end time.Duration) erro
 		if err := l.run.sleep(l.pacer, due); err != nil {
 			return err
 		}
+		number := l.sent*o.Producers + l.index
 		l.client.Produce(ctx, &kgo.Record{
 			Key:     strconv.AppendInt([]byte("customer-"), int64(rand.IntN(o.Keys)), 10),
-			Value:   l.values[(l.sent*o.Producers+l.index)%len(l.values)],
-			Headers: []kgo.RecordHeader{{Key: dueHeader, Value: binary.BigEndian.AppendUint64(nil, uint64(due))}},
+			Value:   l.values[number%len(l.values)],
+			Headers: newStamp(due, uint64(number)),
 		}, l.acknowledge)
 		l.sent++
 	}
@@ -330,7 +370,7 @@ func (l *libraryProducer) acknowledge(r *kgo.Record, err error) {
 		return
 	}
 	l.undelivered.Add(int64(l.options.Groups))
-	if l.run.inWindow(time.Duration(binary.BigEndian.Uint64(r.Headers[0].Value))) {
+	if due, _ := readStamp(r); l.run.inWindow(due) {
 		l.run.meter.shard(l.index).count(counts{records: 1, bytes: int64(len(r.Key) + len(r.Value))})
 	}
 }

@@ -172,6 +172,39 @@ func TestBrokerIsFencedOnlyIfDisconnected(t *testing.T) {
 	}
 }
 
+func TestFirstCallFencesAllBrokersThatAreDisconnected(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		l, inbound := newLocal(t), NewInbound(sessionTimeout)
+		for _, id := range []int32{2, 3} {
+			req := registration(kafka.NewUUID())
+			req.BrokerID = id
+			registerAndUnfence(t, l, req)
+		}
+		var calls sync.WaitGroup
+		calls.Go(func() { stall(t.Context(), l, time.Second) })
+		// The calls for the brokers 2 and 3 are queued behind that for broker 1, and behind the check of its result.
+		for id := kafka.NodeID(1); id <= 3; id++ {
+			conn, broker := new(inboundConn), peer.Process{Node: id, BrokerEpoch: imageOf(l).Broker(id).Epoch}
+			conn.closed.Store(id != 3)
+			inbound.Record(conn, broker)
+			synctest.Wait()
+			calls.Go(func() { _ = l.FenceIfDisconnected(t.Context(), broker, inbound) })
+			synctest.Wait()
+			if id == 1 {
+				calls.Go(func() {
+					_, _ = l.quorum.Do(t.Context(), 0, func(c *controller.Core, _ time.Time) controller.Result {
+						if !c.Image().Broker(2).Fenced || c.Image().Broker(3).Fenced {
+							t.Error("the first call must fence broker 2, and not the connected broker 3")
+						}
+						return controller.Result{}
+					})
+				})
+			}
+		}
+		calls.Wait()
+	})
+}
+
 func TestInboundTracksConnectionsPerBrokerEpochAndExpiresThem(t *testing.T) {
 	someProcess := peer.Process{Node: 1, BrokerEpoch: 5}
 	bubble.Test(t, func(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -34,6 +35,9 @@ type Local struct {
 	// DescribeVoters returns the static voters with their directory IDs. Without it, kraft.version cannot be upgraded.
 	// It must be set before the first request.
 	DescribeVoters func(context.Context) ([]quorum.Voter, error)
+
+	// unreachable has the peer.Process of each call of FenceIfDisconnected whose operation is queued.
+	unreachable sync.Map
 }
 
 var _ Controller = (*Local)(nil)
@@ -241,6 +245,8 @@ const connectGrace = 200 * time.Millisecond
 // A missing connection does not prove that the broker is dead if this controller has only just been elected. So if the
 // node has sent no request to this controller recently, FenceIfDisconnected first waits for connectGrace, to give the
 // node time to connect.
+//
+// The first of several concurrent calls that gets its turn fences the brokers of all of them.
 func (l *Local) FenceIfDisconnected(ctx context.Context, p peer.Process, inbound *Inbound) error {
 	if !inbound.wasRecentlySeen(p.Node) {
 		awaitActive := func(*controller.Core, time.Time) controller.Result { return controller.Result{} }
@@ -251,13 +257,21 @@ func (l *Local) FenceIfDisconnected(ctx context.Context, p peer.Process, inbound
 			return err
 		}
 	}
+	l.unreachable.Store(p, nil)
+	defer l.unreachable.Delete(p)
 	_, err := l.quorum.Do(ctx, 0, func(c *controller.Core, _ time.Time) controller.Result {
 		if inbound.IsConnected(p.Node) {
 			// Do not fence a broker that is connected. Check this inside the quorum.Do callback, because the broker may
 			// have reconnected while the callback was queued.
 			return controller.Result{}
 		}
-		return c.EndSession(p.Node, p.BrokerEpoch)
+		var others []controller.Incarnation
+		for key := range l.unreachable.Range {
+			if other := key.(peer.Process); !inbound.IsConnected(other.Node) {
+				others = append(others, controller.Incarnation{ID: other.Node, Epoch: other.BrokerEpoch})
+			}
+		}
+		return c.EndSession(p.Node, p.BrokerEpoch, others...)
 	})
 	return err
 }

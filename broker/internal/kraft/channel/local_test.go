@@ -70,12 +70,17 @@ func newLocalOn(t *testing.T, fsys vfs.FS) *Local {
 
 func unfenceBroker(t *testing.T, l Controller) {
 	t.Helper()
-	registered, err := l.RegisterBroker(t.Context(), registration(directory))
+	registerAndUnfence(t, l, registration(directory))
+}
+
+func registerAndUnfence(t *testing.T, l Controller, registration *kmsg.BrokerRegistrationRequest) {
+	t.Helper()
+	registered, err := l.RegisterBroker(t.Context(), registration)
 	if err != nil {
 		t.Fatal(err)
 	}
 	req := kmsg.NewPtrBrokerHeartbeatRequest()
-	req.BrokerID = 1
+	req.BrokerID = registration.BrokerID
 	req.BrokerEpoch = registered.BrokerEpoch
 	req.CurrentMetadataOffset = registered.BrokerEpoch
 	result, err := l.BrokerHeartbeat(t.Context(), req)

@@ -25,6 +25,18 @@ func (b *harness) kill(id kafka.NodeID) {
 	b.do(func() Result { return b.core.EndSession(id, b.image.Broker(id).Epoch) })
 }
 
+func TestBrokersThatHaveExitedAreFencedTogether(t *testing.T) {
+	b, partition := withPartition(t, "[1, 2, 3]", "")
+	current := func(id kafka.NodeID) Incarnation { return Incarnation{id, b.image.Broker(id).Epoch} }
+	before, earlier := partition().PartitionEpoch, Incarnation{3, current(3).Epoch - 1}
+	result := b.do(func() Result {
+		return b.core.EndSession(1, current(1).Epoch, current(1), current(2), current(2), earlier)
+	})
+	if p := partition(); p.Leader != 3 || p.PartitionEpoch != before+1 || len(result.Records) != 3 {
+		t.Errorf("%s after %d records", show(p), len(result.Records))
+	}
+}
+
 var otherDirectory = [16]byte{0: 9, 1: 'D', 15: 255}
 
 func TestReplicaInOfflineDirectoryIsNotElected(t *testing.T) {

@@ -2,6 +2,7 @@ package controller
 
 import (
 	"math"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -242,8 +243,8 @@ func (c *Core) expireSessions(now time.Time) []metadata.Record {
 // Without eligible leader replicas, the last member of an ISR must stay in it. The result then has at most one broker.
 //
 // Differs from Kafka: brokers whose sessions have ended by the same time are fenced together, which shortens the
-// recovery from a full outage. Kafka fences one broker at a time. Brokers that fail while the controller keeps running
-// are usually detected, and therefore fenced, one by one.
+// recovery from the loss of a rack and from a full outage. Kafka fences one broker at a time. Brokers that freeze are
+// still fenced one by one.
 func (c *Core) withExpiredSessions(now time.Time, ids ...kafka.NodeID) []kafka.NodeID {
 	for b := range c.image.Brokers() {
 		if len(ids) > 0 && !c.image.ELREnabled() {
@@ -256,21 +257,38 @@ func (c *Core) withExpiredSessions(now time.Time, ids ...kafka.NodeID) []kafka.N
 	return ids
 }
 
+// Incarnation identifies one registration of a broker.
+type Incarnation struct {
+	ID    kafka.NodeID
+	Epoch kafka.BrokerEpoch
+}
+
 // EndSession fences a broker whose process is known to have exited. It returns STALE_BROKER_EPOCH if epoch belongs to
 // an earlier registration. If the broker is in fact alive, its next heartbeat unfences it.
+//
+// others have exited too, and wait for their own calls. If withExpiredSessions could fence them together with this
+// broker, EndSession does so. Every node then passes over the partitions once, instead of once for each broker.
 //
 // Differs from Kafka: failover begins as soon as a broker's process is known to have exited. In Kafka, the partitions
 // of a crashed broker have no leader until broker.session.timeout.ms has passed, even though its port refuses
 // connections.
-func (c *Core) EndSession(id kafka.NodeID, epoch kafka.BrokerEpoch) Result {
+func (c *Core) EndSession(id kafka.NodeID, epoch kafka.BrokerEpoch, others ...Incarnation) Result {
 	b, err := c.checkBrokerEpoch(id, epoch)
 	if err != nil {
 		return Result{Err: err}
 	}
-	if !c.endSession(b, "its process has exited") {
+	const reason = "its process has exited"
+	if !c.endSession(b, reason) {
 		return Result{}
 	}
-	return Result{Records: c.fenceBrokers(id)}
+	ids := []kafka.NodeID{id}
+	for _, other := range others {
+		b, err := c.checkBrokerEpoch(other.ID, other.Epoch)
+		if err == nil && c.image.ELREnabled() && !slices.Contains(ids, b.ID) && c.endSession(b, reason) {
+			ids = append(ids, b.ID)
+		}
+	}
+	return Result{Records: c.fenceBrokers(ids...)}
 }
 
 // endSession ends a broker's session, and reports whether the caller has to fence the broker.

@@ -24,6 +24,7 @@ type FailureDetector struct {
 
 	config *config.Broker
 	quorum *quorum.Quorum
+	local  *channel.Local
 }
 
 // NewFailureDetector returns a FailureDetector. It monitors no nodes until Follow is called. q is nil on a node without
@@ -31,7 +32,9 @@ type FailureDetector struct {
 func NewFailureDetector(
 	b *config.Broker, q *quorum.Quorum, dial func(ctx context.Context, network, address string) (net.Conn, error),
 ) *FailureDetector {
-	d := &FailureDetector{Inbound: channel.NewInbound(b.BrokerSessionTimeout), config: b, quorum: q}
+	d := &FailureDetector{
+		Inbound: channel.NewInbound(b.BrokerSessionTimeout), config: b, quorum: q, local: channel.NewLocal(q),
+	}
 	d.Watcher = peer.NewWatcher(dial, d.listenerDown)
 	return d
 }
@@ -108,6 +111,6 @@ func (d *FailureDetector) listenerDown(ctx context.Context, p peer.Process) {
 	default:
 		// Ignore the error. Fencing the dead broker fails if another controller is active. In that case, the active
 		// controller detects the broker's failure itself.
-		_ = channel.NewLocal(d.quorum).FenceIfDisconnected(ctx, p, d.Inbound)
+		_ = d.local.FenceIfDisconnected(ctx, p, d.Inbound)
 	}
 }

@@ -102,10 +102,19 @@ func (c *CatchUp) Run(ctx context.Context) error {
 			nextLog = now.Add(logInterval)
 			c.Logger.Info("The node is catching up", "reason", err)
 		}
-		if pause.For(ctx, pollInterval) != nil {
+		if pause.For(ctx, c.checkInterval()) != nil {
 			return nil //nolint:nilerr // The node is stopping.
 		}
 	}
 	c.Logger.Info("The node has caught up", "took", time.Since(began).Round(time.Millisecond).String())
 	return nil
+}
+
+// checkInterval returns the time until the next check of Run. It grows with the cost of a check, which would otherwise
+// take CPU time from a broker that has thousands of replicas to catch up.
+func (c *CatchUp) checkInterval() time.Duration {
+	const intervalPerPartition = 200 * time.Microsecond
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return min(max(pollInterval, time.Duration(len(c.lagging))*intervalPerPartition), logInterval)
 }

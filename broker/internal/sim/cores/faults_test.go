@@ -113,7 +113,10 @@ func (sm *simulation) crash(b *broker) {
 }
 
 func (sm *simulation) endSession(b *broker) {
-	sm.operate(func(c *controller.Core, _ time.Time) controller.Result { return c.EndSession(b.id, b.epoch) })
+	sm.exited = append(sm.exited, controller.Incarnation{ID: b.id, Epoch: b.epoch})
+	sm.operate(func(c *controller.Core, _ time.Time) controller.Result {
+		return c.EndSession(b.id, b.epoch, sm.exited...)
+	})
 }
 
 // operate sends an operation to the active controller, and does not wait for its result.

@@ -132,6 +132,8 @@ type simulation struct {
 	// that data loss is unavoidable.
 	destroyed  []bool
 	lastCommit []time.Duration
+	// exited has the incarnations whose exit a controller has been told of.
+	exited []controller.Incarnation
 }
 
 func newSimulation(t *testing.T, static *config.Static, seed uint64, maxID kafka.NodeID, kept int32) *simulation {
