@@ -51,7 +51,8 @@ type cluster struct {
 	source *fakeSource
 	groups *fakeCoordinator
 	// network connects the broker and the source.
-	network *simnet.Network
+	network  *simnet.Network
+	listener *limitedListener
 
 	mu            sync.Mutex // mu guards controllerErr and the changes of the metadata.
 	controllerErr error
@@ -68,7 +69,8 @@ func withCluster(t *testing.T, test func(*testing.T, *cluster)) {
 		network := simnet.New()
 		c.network = network
 		listener := must.Get(network.Host("source").Listen(t.Context(), "tcp", ":9092"))(t)
-		(&peertest.Server{Handle: c.source.handle}).Serve(t, listener)
+		c.listener = &limitedListener{Listener: listener}
+		(&peertest.Server{Handle: c.source.handle}).Serve(t, c.listener)
 		static, _, err := config.Load(config.Sources{Defaults: config.Defaults()})
 		must.OK(t, err)
 		dial := network.Host("local").DialContext

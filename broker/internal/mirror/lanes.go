@@ -9,30 +9,42 @@ import (
 )
 
 const (
-	// maxLanes limits the connections to one broker of the source, and maxWorkers those to all of them together. Each
-	// broker still gets one connection.
-	maxLanes, maxWorkers = 16, 64
+	// maxLanes limits the connections to one broker of the source, and maxConnections those to all of them together. If
+	// the source has more brokers than that, each of them gets one connection.
+	maxLanes, maxConnections = 16, 64
 	// laneWindow is the number of bytes that one connection carries in a round trip if the source has the default
 	// socket.send.buffer.bytes, which Linux doubles.
 	laneWindow = 200 << 10
-	// ampleRate is the rate in bytes per second from one broker of the source that needs no further lane.
-	ampleRate = 50e6
+	// targetRate is the rate in bytes per second that the lanes to one broker of the source should reach together.
+	targetRate = 50e6
+	// After a reduction, the number of lanes does not grow for a time between minHold and maxHold.
+	minHold, maxHold = 30 * time.Second, 30 * time.Minute
 )
 
 // lanes decides over how many connections a link fetches from each broker of the source. Each connection is a lane,
 // which has its own worker and its own share of the partitions.
 //
 // The source's send buffer limits one connection to about 4 MB/s if the round trip takes 50 ms, and the standby cannot
-// change that. So a link starts with the lanes that its distance needs. It does not wait for a backlog, because a
-// partition pauses for several round trips when it changes its lane.
+// change that. So a link starts with as many lanes as it needs to reach targetRate at its round-trip time. It does not
+// wait for a backlog, because a partition pauses for several round trips when it changes its lane.
 //
-// If the network itself is the limit, more lanes only make each response slower, until the source counts as silent. The
-// workers then halve the number of lanes, and double it again when they can.
+// There can be too many lanes for two reasons:
+//
+//   - The bandwidth of the network is the limit. More lanes then make each response slower, and the lag is unknown
+//     once a response takes longer than silenceLimit. A worker with a slow response therefore halves the lanes.
+//   - The source limits its connections, and closes new ones. The link then returns to a single lane, which leaves room
+//     for lookups and commands.
+//
+// A worker with a backlog and fast responses doubles the lanes again. A change discards the responses in flight. So if
+// a doubling had to be undone, the next one waits twice as long.
 type lanes struct {
 	mu sync.Mutex
 	// count is a power of two between 1 and limit. Both are 0 before start.
 	count, limit int
 	changedAt    time.Time
+	// hold is the time after changedAt in which count must not grow, if the last change was a reduction.
+	hold     time.Duration
+	hasGrown bool
 }
 
 // start sets the number of lanes, unless it is already set. throttle is in bytes per second, and 0 means none.
@@ -42,11 +54,12 @@ func (l *lanes) start(roundTrip time.Duration, brokers int, throttle int64) {
 	if l.limit > 0 {
 		return
 	}
-	rate := ampleRate
+	rate := targetRate
 	if throttle > 0 {
-		rate = min(rate, 2*float64(throttle)) // A worker does not fetch while it waits for the throttle.
+		// A worker alternates between fetching and waiting for the throttle, so it must fetch at twice that rate.
+		rate = min(rate, 2*float64(throttle))
 	}
-	needed, allowed := rate*roundTrip.Seconds()/laneWindow, min(maxLanes, maxWorkers/max(brokers, 1))
+	needed, allowed := rate*roundTrip.Seconds()/laneWindow, min(maxLanes, maxConnections/max(brokers, 1))
 	for l.limit = 1; float64(l.limit) < needed && 2*l.limit <= allowed; {
 		l.limit *= 2
 	}
@@ -60,16 +73,50 @@ func (l *lanes) of(tp kafka.TopicPartition) int {
 	return int((crc32.ChecksumIEEE([]byte(tp.Topic)) + uint32(tp.Partition)) % uint32(max(l.count, 1)))
 }
 
-// scale multiplies the number of lanes by 2 or by 0.5, because of a request that was sent at the given time. It reports
-// whether the number has changed. A request counts only if the previous change has had time to take effect.
-func (l *lanes) scale(factor float64, sent time.Time) bool {
+// halve halves the lanes because of a slow response, and reports whether their number has changed. It ignores a request
+// that was sent before the previous change had taken effect.
+func (l *lanes) halve(sent time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	count := int(float64(l.count) * factor)
-	if count < 1 || count > l.limit || sent.Sub(l.changedAt) < silenceLimit {
+	return sent.Sub(l.changedAt) >= silenceLimit && l.reduceLocked(l.count/2)
+}
+
+// collapse returns to one lane, and reports whether there were more.
+func (l *lanes) collapse() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.reduceLocked(1)
+}
+
+func (l *lanes) reduceLocked(count int) bool {
+	if l.count <= 1 {
 		return false
+	}
+	switch {
+	case time.Since(l.changedAt) > 2*maxHold:
+		l.hold = minHold
+	case l.hasGrown:
+		l.hold = min(2*l.hold, maxHold)
 	}
 	l.count = count
 	l.changedAt = time.Now()
+	l.hasGrown = false
+	return true
+}
+
+// double is the opposite of halve, for a response that was fast and full.
+func (l *lanes) double(sent time.Time) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	wait := l.hold
+	if l.hasGrown {
+		wait = silenceLimit
+	}
+	if l.count == l.limit || sent.Sub(l.changedAt) < wait {
+		return false
+	}
+	l.count *= 2
+	l.changedAt = time.Now()
+	l.hasGrown = true
 	return true
 }

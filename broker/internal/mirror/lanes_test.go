@@ -2,6 +2,9 @@ package mirror
 
 import (
 	"fmt"
+	"net"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -55,6 +58,7 @@ func TestLanesFollowTheBandwidth(t *testing.T) {
 			}
 			fetch(test.bandwidth)
 			expect(t, name, l.count, test.want)
+			time.Sleep(maxHold)
 			fetch(1e9)
 			expect(t, name+", after an upgrade of the network", l.count, maxLanes)
 		})
@@ -111,5 +115,88 @@ func TestThrottleHoldsWhileTheLanesChange(t *testing.T) {
 			c.copyFor(2)
 			expect(t, "end", c.statusOf("t").End, 1)
 		}
+	})
+}
+
+func TestLanesWaitLongerAfterEachDoublingThatWasUndone(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var l lanes
+		l.start(time.Second, 1, 0)
+		var waits []time.Duration
+		for range 8 {
+			time.Sleep(silenceLimit)
+			l.halve(time.Now())
+			began := time.Now()
+			for !l.double(time.Now()) {
+				time.Sleep(time.Second)
+			}
+			waits = append(waits, time.Since(began))
+		}
+		expect(t, "waits", fmt.Sprint(waits), "[30s 1m0s 2m0s 4m0s 8m0s 16m0s 30m0s 30m0s]")
+	})
+}
+
+// limitedListener closes new connections while limit connections are open, like max.connections.per.ip. A limit of 0
+// means none.
+type limitedListener struct {
+	net.Listener
+	limit, open atomic.Int64
+}
+
+type countedConn struct {
+	net.Conn
+	release func()
+}
+
+func (c countedConn) Close() error {
+	c.release()
+	return c.Conn.Close()
+}
+
+func (l *limitedListener) Accept() (net.Conn, error) {
+	for {
+		conn, err := l.Listener.Accept()
+		if err != nil {
+			return nil, err
+		}
+		counted := countedConn{conn, sync.OnceFunc(func() { l.open.Add(-1) })}
+		if open, limit := l.open.Add(1), l.limit.Load(); limit == 0 || open <= limit {
+			return counted, nil
+		}
+		_ = counted.Close()
+	}
+}
+
+func TestLinkCopiesAllPartitionsIfTheSourceLimitsItsConnections(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		c.listener.limit.Store(5)
+		c.network.SetLatency(25 * time.Millisecond)
+		const topics = 16
+		for i := range topics {
+			c.addPair(fmt.Sprint("t", i), "", "a")
+		}
+		c.copyFor(10)
+		for i := range topics {
+			p := c.statusOf(fmt.Sprint("t", i))
+			expect(t, "end and error", []any{p.End, p.Error}, []any{1, ""})
+		}
+	})
+}
+
+func TestOnlyWorkersWithABacklogShareTheThrottle(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		const rate = 8
+		c.define(func(m *metadata.Mirror) { m.Spec.ThrottleBytesPerSecond = rate })
+		c.source.edit(func() { c.source.hasShortFetches = true })
+		c.setLanes(maxLanes)
+		c.addPair("busy", "", "a b c")
+		for i := range 8 {
+			c.addPair(fmt.Sprint("idle", i), "", "")
+		}
+		c.copyFor(2)
+		limits := []int{c.east.limitFetch(rate, true), c.east.limitFetch(rate, false)}
+		expect(t, "limits with and without a backlog", limits, []int{rate/2 + 1, 1})
+		c.copyFor(60)
+		expect(t, "end and busy workers", []any{c.statusOf("busy").End, c.east.numBehind.Load()}, []any{3, 0})
 	})
 }

@@ -34,10 +34,11 @@ type link struct {
 	source     *source
 	limiter    throttle.Throttle
 	// wake requests a check of the partitions.
-	wake       wakeup.Signal
-	numWorkers atomic.Int64
-	lanes      lanes
-	syncer     *syncer
+	wake wakeup.Signal
+	// numBehind counts those of the workers that have a backlog.
+	numWorkers, numBehind atomic.Int64
+	lanes                 lanes
+	syncer                *syncer
 
 	goroutines sync.WaitGroup
 	// workers and tasks hold the worker of each lane to each source broker, and its tasks. Only run uses them.
@@ -105,6 +106,10 @@ func (l *link) assign(ctx context.Context, led []ledPartition) {
 	var unsettled, asked []ledPartition
 	var probes []*probe
 	for _, p := range led {
+		// A change of the lanes needs no lookup, for which the source may have no connection left.
+		if t := p.currentTask(); t != nil && t.worker.link == l && t.worker.lane != l.lanes.of(p.tp) {
+			p.setTask(&task{p.partition, l.workerFor(ctx, p.tp, t.route), t.epoch, t.route}, nil)
+		}
 		if question, isSettled := p.maintain(l); !isSettled {
 			unsettled = append(unsettled, p)
 		} else if question != nil {
@@ -151,7 +156,7 @@ func (p ledPartition) maintain(l *link) (_ *probe, isSettled bool) {
 	}
 	_ = p.replica.FollowSourceStart(p.sourceStart, p.epoch) // The next append reports the same failure.
 	switch {
-	case p.task.worker.isSilent(), p.task.worker.lane != l.lanes.of(p.tp):
+	case p.task.worker.isSilent():
 		return nil, false
 	case time.Since(time.UnixMilli(p.isLeader.AtMs)) < linkInterval:
 		return nil, true
@@ -203,17 +208,7 @@ func (l *link) route(ctx context.Context, p ledPartition, located *probe) {
 		return
 	}
 	l.lanes.start(l.source.roundTrip(), len(*l.source.addresses.Load()), l.definition.Spec.ThrottleBytesPerSecond)
-	r := located.route
-	id := workerID{r.leader, l.lanes.of(p.tp)}
-	w := l.workers[id]
-	if w == nil {
-		w = newWorker(l, id)
-		l.workers[id] = w
-		var workerCtx context.Context
-		workerCtx, w.stop = context.WithCancel(ctx)
-		l.goroutines.Go(func() { w.run(workerCtx) })
-	}
-	p.setTask(&task{p.partition, w, p.epoch, r}, nil)
+	p.setTask(&task{p.partition, l.workerFor(ctx, p.tp, located.route), p.epoch, located.route}, nil)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.isr = located.isr
@@ -223,6 +218,28 @@ func (l *link) route(ctx context.Context, p ledPartition, located *probe) {
 		p.isLeader = located.isLeader
 	}
 	p.watchSettings(time.Now())
+}
+
+// workerFor returns the worker for a partition's lane and leader, and starts it if necessary.
+func (l *link) workerFor(ctx context.Context, tp kafka.TopicPartition, r route) *worker {
+	id := workerID{r.leader, l.lanes.of(tp)}
+	w := l.workers[id]
+	if w == nil {
+		w = newWorker(l, id)
+		l.workers[id] = w
+		ctx, w.stop = context.WithCancel(ctx)
+		l.goroutines.Go(func() { w.run(ctx) })
+	}
+	return w
+}
+
+// onRefusal must be called if the source has closed a new connection without a response.
+func (l *link) onRefusal() {
+	if l.lanes.collapse() {
+		l.logger.Warn("The mirror now fetches over one connection to each broker, because its source closes new ones",
+			"hint", "if the mirror falls behind, raise the source's limits, such as max.connections.per.ip")
+		l.wake.Notify()
+	}
 }
 
 func (p *partition) currentTask() *task {
@@ -247,10 +264,14 @@ func (p *partition) setTask(t *task, err error) {
 	}
 }
 
-// limitFetch reduces the size of a worker's fetch to its share of the memory and of the throttle.
-func (l *link) limitFetch(size int) int {
+// limitFetch reduces the size of a worker's fetch to its share of the memory and of the throttle. The workers that have
+// a backlog share the throttle only with each other.
+func (l *link) limitFetch(size int, isBehind bool) int {
 	workers := max(l.numWorkers.Load(), 1)
 	limit := max(fetchMemory/workers, minFetchBytes)
+	if isBehind {
+		workers = max(l.numBehind.Load(), 1)
+	}
 	if rate := l.definition.Spec.ThrottleBytesPerSecond; rate > 0 {
 		limit = min(limit, rate/workers/2+1)
 	}

@@ -201,7 +201,6 @@ func TestLeaderIsLookedUpOrConfirmedWhenItsEvidenceIsOld(t *testing.T) {
 			"a failure":           {func(t *task) { t.isCopying = false }, "look up"},
 			"a local election":    {func(t *task) { t.epoch-- }, "look up"},
 			"a former definition": {func(t *task) { t.worker.link = new(link) }, "look up"},
-			"another lane":        {func(t *task) { t.worker.lane = 1 }, "look up"},
 			"a silent source":     {func(t *task) { t.worker.waitingSinceMs.Store(1) }, "look up"},
 		} {
 			l := new(link)

@@ -5,10 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"strconv"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -59,7 +61,8 @@ func (s *Service) openSource(spec *mirrortag.Spec) (*source, error) {
 		return nil, err
 	}
 	src := new(source)
-	dial, id := security.DialerOver(src.timed(s.opts.Dial), sourceTimeout), "moldau-mirror-"+spec.Name
+	observed := src.observe(s.opts.Dial, func() { s.onRefusal(spec.Name) })
+	dial, id := security.DialerOver(observed, sourceTimeout), "moldau-mirror-"+spec.Name
 	src.client, err = kgo.NewClient(append(security.LoginOptions(), kgo.Dialer(dial), kgo.ClientID(id),
 		kgo.SeedBrokers(properties.Seeds(spec.Source["bootstrap.servers"])...), kgo.DisableClientMetrics(),
 		kgo.RequestRetries(2), kgo.RequestTimeoutOverhead(sourceTimeout))...)
@@ -81,19 +84,46 @@ func (s *Service) openSource(spec *mirrortag.Spec) (*source, error) {
 	return src, nil
 }
 
-// timed returns a dialer that updates fastestDial.
-func (s *source) timed(dial client.Dial) client.Dial {
+// onRefusal tells the link of a mirror that the source has refused a connection, even if a command had opened it.
+func (s *Service) onRefusal(name string) {
+	if m := s.mirror(name); m != nil {
+		if l := m.link.Load(); l != nil {
+			l.onRefusal()
+		}
+	}
+}
+
+// observe returns a dialer that updates fastestDial, and whose connections call onRefusal.
+func (s *source) observe(dial client.Dial, onRefusal func()) client.Dial {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		began := time.Now()
 		conn, err := dial(ctx, network, address)
+		if err != nil {
+			return nil, err
+		}
 		took := time.Since(began)
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if err == nil {
-			s.fastestDial = min(cmp.Or(s.fastestDial, took), took)
-		}
-		return conn, err
+		s.fastestDial = min(cmp.Or(s.fastestDial, took), took)
+		return &observedConn{Conn: conn, onRefusal: onRefusal}, nil
 	}
+}
+
+// observedConn calls onRefusal if the other side closes it before sending anything. That is how a broker enforces
+// max.connections.per.ip.
+type observedConn struct {
+	net.Conn
+	onRefusal func()
+	hasRead   atomic.Bool
+}
+
+func (c *observedConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	isClosed := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
+	if !c.hasRead.Swap(true) && n == 0 && isClosed {
+		c.onRefusal()
+	}
+	return n, err
 }
 
 // roundTrip estimates the round-trip time to the source. Unlike a request, a dial does not depend on the source's load.

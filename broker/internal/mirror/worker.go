@@ -66,6 +66,8 @@ type worker struct {
 	paused   map[*slot]struct{} // paused holds the slots that wait for their followers.
 	byName   bool
 	maxBytes int
+	// isBehind is true if the last response has left a partition with a backlog. link.numBehind counts such workers.
+	isBehind bool
 	// refreshedAt is the time of the last lookup of the ends of paused partitions.
 	refreshedAt time.Time
 }
@@ -94,7 +96,18 @@ func (w *worker) isSilent() bool {
 	return since != 0 && time.Since(time.UnixMilli(since)) > silenceLimit
 }
 
+func (w *worker) setBehind(isBehind bool) {
+	switch {
+	case isBehind && !w.isBehind:
+		w.link.numBehind.Add(1)
+	case !isBehind && w.isBehind:
+		w.link.numBehind.Add(-1)
+	}
+	w.isBehind = isBehind
+}
+
 func (w *worker) run(ctx context.Context) {
+	defer w.setBehind(false)
 	for ctx.Err() == nil {
 		tasks := w.assigned.Swap(nil)
 		if tasks != nil {
@@ -282,14 +295,14 @@ func (w *worker) adapt(size int, sent time.Time, elapsed time.Duration) {
 	isFull, isSlow, hasMoved := size > w.maxBytes/2, elapsed > silenceLimit/2, false
 	switch {
 	case isSlow && w.maxBytes == minFetchBytes:
-		hasMoved = w.link.lanes.scale(0.5, sent)
+		hasMoved = w.link.lanes.halve(sent)
 	case isSlow:
 		w.maxBytes /= 2
 	case isFull && elapsed < silenceLimit/4:
 		w.maxBytes = min(2*w.maxBytes, maxFetchBytes)
 		fallthrough
 	case isFull && w.maxBytes > minFetchBytes:
-		hasMoved = w.link.lanes.scale(2, sent)
+		hasMoved = w.link.lanes.double(sent)
 	}
 	if hasMoved {
 		w.link.wake.Notify()
@@ -337,6 +350,7 @@ func (w *worker) refreshEnds(ctx context.Context, slots iter.Seq[*slot]) {
 func (w *worker) failAll(err error) {
 	w.core.RequestLost()
 	w.maxBytes = minFetchBytes
+	w.setBehind(false)
 	now := time.Now()
 	for _, s := range w.slots {
 		if _, hasFailed := w.failed[s]; !hasFailed {
@@ -347,7 +361,7 @@ func (w *worker) failAll(err error) {
 }
 
 func (w *worker) newRequest(next *fetcher.Request, wait time.Duration) *kmsg.FetchRequest {
-	req := newFetch(w.link.limitFetch(w.maxBytes))
+	req := newFetch(w.link.limitFetch(w.maxBytes, w.isBehind))
 	req.SessionID = next.SessionID
 	req.SessionEpoch = next.SessionEpoch
 	req.MaxWaitMillis = int32(wait.Milliseconds())
@@ -375,7 +389,7 @@ func (w *worker) applyResponse(ctx context.Context, resp *kmsg.FetchResponse) (s
 	}
 	w.isThrottled.Store(resp.ThrottleMillis > 0 && len(resp.Topics) == 0)
 	w.core.RequestSucceeded(resp.SessionID)
-	now := time.Now()
+	now, hasBacklog := time.Now(), false
 	w.index.each(resp, func(s *slot, got *kmsg.FetchResponseTopicPartition) {
 		step, requested := w.core.HandlePartition(s.key, nil, false, now)
 		if step == fetcher.Ignore {
@@ -398,11 +412,13 @@ func (w *worker) applyResponse(ctx context.Context, resp *kmsg.FetchResponse) (s
 		w.core.StepSucceeded(requested, state)
 		// While it catches up, a leader must not outrun its followers, or they would drop out of the ISR.
 		isBehind := state.LogEndOffset < kafka.Offset(got.HighWatermark)
+		hasBacklog = hasBacklog || isBehind
 		if isBehind && s.replica.Log().HighWatermark() < requested.LogEndOffset {
 			w.core.Unfollow(s.key)
 			w.paused[s] = struct{}{}
 			s.replicateTo = requested.LogEndOffset
 		}
 	})
+	w.setBehind(hasBacklog)
 	return size, nil
 }

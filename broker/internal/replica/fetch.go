@@ -53,9 +53,9 @@ type FetchParams struct {
 	// Reader names the user or connection whose share of the downloads from the object store the fetch uses.
 	Reader string
 	// RespondOnOffsetChange ends the wait as soon as a partition's log start offset differs from
-	// FetchPartition.LastSent. So does its high watermark, if clients wait for it at the follower. They do so if
-	// FollowersServeConsumers is set, and for partitions with config.Mode.UploadsFirst. Other followers get it with the
-	// next records or after MaxWait, which halves the number of their fetches.
+	// FetchPartition.LastSent. So does its high watermark, if FollowersServeConsumers is set or if
+	// Replica.followersNeedHighWatermark says so. Other followers get it with the next records or after MaxWait, which
+	// halves the number of their fetches.
 	RespondOnOffsetChange, FollowersServeConsumers bool
 	MaxWait                                        time.Duration
 	// IdleWait replaces MaxWait, if it is longer, while the fetch session skips all its partitions. The first change of
@@ -267,8 +267,8 @@ type partitionStatus struct {
 	// awaitsFetch is true if the follower's next fetch must include the partition, so that it can join the ISR. Only
 	// probePartition computes it.
 	awaitsFetch bool
-	// uploadsFirst is that of the partition's config.Mode.
-	uploadsFirst bool
+	// followersNeedHighWatermark is the result of the Replica's method.
+	followersNeedHighWatermark bool
 
 	highWatermark  kafka.Offset
 	logStartOffset kafka.Offset
@@ -287,7 +287,7 @@ func (f *Fetch) shouldRespond(w *FetchPartition, status partitionStatus, bytesBe
 	case f.RespondOnOffsetChange && status.logStartOffset != w.LastSent.LogStartOffset:
 		return true
 	case f.RespondOnOffsetChange && status.highWatermark != w.LastSent.HighWatermark &&
-		(f.FollowersServeConsumers || status.uploadsFirst):
+		(f.FollowersServeConsumers || status.followersNeedHighWatermark):
 		return true
 	default:
 		return status.size > 0 && bytesBefore+status.size >= f.MinBytes
@@ -420,10 +420,21 @@ func (f *FetchResult) status() partitionStatus {
 	return partitionStatus{
 		size:           f.Records.Size,
 		redirected:     f.Diverging || f.Redirected,
-		uploadsFirst:   f.replica != nil && f.replica.Log().Mode().UploadsFirst,
 		highWatermark:  f.HighWatermark,
 		logStartOffset: f.LogStartOffset,
+
+		followersNeedHighWatermark: f.replica != nil && f.replica.followersNeedHighWatermark(),
 	}
+}
+
+// followersNeedHighWatermark reports whether the followers must learn of a new high watermark at once.
+//
+// The producers of a diskless partition wait for it at a follower. And if the ISR is minimal, the next leader cannot
+// advance the high watermark. Acknowledged records would then be invisible until another replica has returned.
+func (r *Replica) followersNeedHighWatermark() bool {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	return r.Log().Mode().UploadsFirst || r.core.HasMinimalISR(r.Log().Config().MinInSyncReplicas)
 }
 
 // readPartition reads the records of one partition of a fetch. r points to the cached Replica of the partition. If that
@@ -725,7 +736,7 @@ func (f *Fetch) probePartition(r *Replica, w *FetchPartition, enough int) partit
 	end, _ := r.fetchEndLocked(&f.FetchParams, w)
 	status := partitionStatus{awaitsFetch: f.fromFollower() && r.core.AwaitsFetchFrom(f.Replica)}
 	r.mu.RUnlock()
-	status.uploadsFirst = r.Log().Mode().UploadsFirst
+	status.followersNeedHighWatermark = r.followersNeedHighWatermark()
 	status.highWatermark = r.Log().HighWatermark()
 	status.logStartOffset = r.Log().LogStartOffset()
 	switch {

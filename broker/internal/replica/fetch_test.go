@@ -477,9 +477,9 @@ func TestFetchRespondsOrWaitsDependingOnPartitionState(t *testing.T) {
 			0, true,
 		},
 		{
-			"new high watermark of a diskless topic", follower,
+			"new high watermark that followers need", follower,
 			FetchPartition{},
-			partitionStatus{highWatermark: 1, uploadsFirst: true},
+			partitionStatus{highWatermark: 1, followersNeedHighWatermark: true},
 			0, true,
 		},
 		{

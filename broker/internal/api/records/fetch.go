@@ -271,8 +271,9 @@ func (f *fetchRequest) params() replica.FetchParams {
 	case f.isFromReplica():
 		p.Isolation = replica.ReadLogEnd
 		// Differs from Kafka: a follower's fetch returns as soon as the log start offset changes. With
-		// replica.selector.class, it also returns as soon as the high watermark changes. In Kafka, the follower learns
-		// of a change only with the next record or when its maximum wait time expires.
+		// replica.selector.class, or if the ISR has only min.insync.replicas members, it also returns as soon as the
+		// high watermark changes. In Kafka, the follower learns of a change only with the next record or when its
+		// maximum wait time expires.
 		p.RespondOnOffsetChange = f.session.IsIncremental()
 		p.FollowersServeConsumers = f.handlers.RackAware
 		p.IdleWait = f.idleWait

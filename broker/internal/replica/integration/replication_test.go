@@ -110,6 +110,19 @@ func TestFollowersLearnHighWatermarkAndLogStartWithoutRecords(t *testing.T) {
 	}
 }
 
+// The next leader could not advance the high watermark, because its ISR would be too small.
+func TestFollowersLearnHighWatermarkImmediatelyIfTheISRIsMinimal(t *testing.T) {
+	topic := topicConfig()
+	topic.MinInSyncReplicas = 3
+	inCluster(t, topic, func(t *testing.T, tc *testCluster) {
+		tc.produce(5)
+		synctest.Wait()
+		if !tc.converged() {
+			tc.fatalf("a follower does not know the high watermark")
+		}
+	})
+}
+
 // If the leader has deleted the records that a returning follower needs next, the follower must empty its log and
 // continue at the leader's log start offset. In this test, that offset lies in the middle of a batch.
 func TestFollowerResetsItsLogToLeaderLogStartOffset(t *testing.T) {

@@ -187,6 +187,11 @@ func (p *Partition) effectiveMinISR(minInSyncReplicas int) int {
 	return min(minInSyncReplicas, len(p.registration.Replicas)-p.registration.Spare)
 }
 
+// HasMinimalISR reports whether the ISR would be smaller than min.insync.replicas if it lost another member.
+func (p *Partition) HasMinimalISR(minInSyncReplicas int) bool {
+	return len(p.registration.ISR) <= p.effectiveMinISR(minInSyncReplicas)
+}
+
 // CheckEnoughReplicas returns NOT_ENOUGH_REPLICAS if the ISR is too small to accept a batch with acks=all.
 func (p *Partition) CheckEnoughReplicas(minInSyncReplicas int) error {
 	if isr, need := len(p.registration.ISR), p.effectiveMinISR(minInSyncReplicas); isr < need {
