@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"os"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -100,7 +101,8 @@ func TestProduceCountMatchesRecordsInTopic(t *testing.T) {
 			if r.Latency != nil && r.Latency.Corrected != (o.Rate > 0) {
 				t.Errorf("corrected is %v at rate %v", r.Latency.Corrected, o.Rate)
 			}
-			if r.APIVersions["Produce"] < 9 || r.Broker == nil || r.Schema != loadgen.Schema ||
+			lacksUsage := r.Broker == nil && runtime.GOOS == "linux"
+			if r.APIVersions["Produce"] < 9 || lacksUsage || r.Schema != loadgen.Schema ||
 				r.Cluster.ClusterID == "" {
 				t.Errorf("the result is missing its API versions, broker usage, schema or cluster ID: %+v", r)
 			}
@@ -385,6 +387,45 @@ func TestProductionCountsEachRecordOnceAndEachDelivery(t *testing.T) {
 					t.Fatalf("got the record %+v", record)
 				}
 			}
+		}
+	}
+}
+
+func smallProduction() loadgen.ProductionOptions {
+	return loadgen.ProductionOptions{
+		Topic: loadgen.Topic{Name: "t", Partitions: 1}, Window: loadgen.Window{Bytes: 1000},
+		Rate: 2000, Producers: 1, Groups: 1, Members: 1, Keys: 1, RecordSize: 500, Interval: time.Millisecond,
+	}
+}
+
+func TestProductionLeavesTheGroupsOfApplicationsAlone(t *testing.T) {
+	t.Parallel()
+	b, c := openLoadgen(t)
+	admin, offsets := kadm.NewClient(b.Client()), kadm.Offsets{}
+	must.Get(admin.CreateTopic(t.Context(), 1, 1, nil, "orders"))(t)
+	offsets.AddOffset("orders", 0, 0, -1)
+	must.OK(t, admin.CommitAllOffsets(t.Context(), "t-0", offsets))
+	must.Get(c.Production(t.Context(), smallProduction()))(t)
+	if groups := must.Get(admin.ListGroups(t.Context()))(t).Groups(); !slices.Equal(groups, []string{"t-0"}) {
+		t.Errorf("got the groups %q", groups)
+	}
+}
+
+func TestProductionFailsAtOnceWithoutPermissions(t *testing.T) {
+	t.Parallel()
+	for api, test := range map[string]struct {
+		code string
+		want error
+	}{
+		"DescribeLogDirs": {"CLUSTER_AUTHORIZATION_FAILED", loadgen.ErrUnknownFreeSpace},
+		"FindCoordinator": {"GROUP_AUTHORIZATION_FAILED", kerr.GroupAuthorizationFailed},
+	} {
+		b, c := openLoadgen(t)
+		b.Inject(moldautest.Fault{Error: test.code}, api)
+		o := smallProduction()
+		o.Window = loadgen.Window{Duration: time.Millisecond}
+		if _, err := c.Production(t.Context(), o); !errors.Is(err, test.want) || errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("%s: got %v", api, err)
 		}
 	}
 }

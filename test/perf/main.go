@@ -21,7 +21,7 @@ type options struct {
 	rounds, kafkaSlowRounds    int
 	turns, shrink              int
 	turn                       time.Duration
-	members                    int
+	members, productionRounds  int
 	compactionKeys             int
 	moldau, dir                string
 	results, profiles          string
@@ -125,6 +125,7 @@ func parse(args []string) (options, error) {
 		flags.PrintDefaults()
 	}
 	flags.IntVar(&o.rounds, "rounds", 3, "number of measurements of each benchmark that does not run in turns")
+	flags.IntVar(&o.productionRounds, "production-rounds", 1, "like -rounds, for the group production")
 	flags.IntVar(&o.turns, "turns", 12, "number of turns of each broker, which the benchmarks with shorter turns "+
 		"double or triple; a confidence interval needs at least 6")
 	flags.DurationVar(&o.turn, "turn", time.Second, "duration of a turn")

@@ -18,8 +18,8 @@ var maxRateArgs = []string{
 }
 
 // measureMaxRate measures the end-to-end latency of a broker whose producer writes as fast as it can. Such a producer
-// waits while the broker stalls, which hides the stall. So both brokers then get a fixed schedule, at the rate that
-// Apache Kafka has reached.
+// waits while the broker stalls, which hides the stall. So both brokers then get a fixed schedule, at 70% of the rate
+// that Apache Kafka has reached. Moldau also gets the full rate, which Apache Kafka cannot keep on a schedule.
 func (s *suite) measureMaxRate(ctx context.Context) (err error) {
 	load := func(ctx context.Context, b *broker, name string, round int, rate float64) (*loadgen.Result, error) {
 		duration := s.shrunkTime(percentileTime)
@@ -54,10 +54,16 @@ func (s *suite) measureMaxRate(ctx context.Context) (err error) {
 			report(groupMaxRate, r.BytesPerSecond()/1e6)
 			report("max-rate-p99", latencyOf(r).P99)
 			rivalRate = cmp.Or(rivalRate, r.RecordsPerSecond())
-			if r, err = load(ctx, b, "max-rate-equal", 0, rivalRate); err != nil {
-				return err
+			if b.kind == moldau {
+				if r, err = load(ctx, b, "max-rate-equal", 0, rivalRate); err != nil {
+					return err
+				}
 			}
 			report("max-rate-equal-p99", latencyOf(r).P99)
+			if r, err = load(ctx, b, "max-rate-70", 0, 0.7*rivalRate); err != nil {
+				return err
+			}
+			report("max-rate-70-p99", latencyOf(r).P99)
 			return nil
 		})
 		if err != nil {

@@ -40,7 +40,7 @@ func renderPages(root, results string) (map[string]string, error) {
 		"many-clients": p.clientsTable(),
 	}
 	for _, section := range sections {
-		texts[section.name] = formatResults(outcomes(section.rows, runs))
+		texts[section.name] = formatResults(outcomes(section.rows, runs), section.rival)
 	}
 	files := map[string]string{}
 	for name, texts := range map[string]map[string]string{

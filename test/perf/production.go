@@ -28,7 +28,8 @@ const (
 // productionLoads lists the variants of the production load, with their flags of `moldau bench production`.
 var productionLoads = []struct {
 	name string
-	// warmUp is how long each of the two steps of the warm-up takes at most. The second load finds most code compiled.
+	// warmUp limits each of the two steps of the warm-up. It is shorter for the second load, because the first one has
+	// made the JVM compile most of the code.
 	warmUp time.Duration
 	flags  []string
 }{
@@ -49,7 +50,7 @@ type productionCluster struct {
 	connection []string
 }
 
-// measureProduction runs the production load on a cluster of each kind, and then kills one of its leaders.
+// measureProduction runs the production load on Apache Kafka and on Moldau, and then kills a leader of each.
 func (s *suite) measureProduction(ctx context.Context) error {
 	for _, kind := range s.kinds() {
 		if err := s.measureProductionOf(ctx, kind); err != nil {
@@ -76,16 +77,21 @@ func (s *suite) measureProductionOf(ctx context.Context, kind string) (err error
 		if err := c.warmUp(ctx, load.warmUp, load.flags); err != nil {
 			return fmt.Errorf("warm up: %w", err)
 		}
-		if err := c.measure(ctx, load.name, load.flags); err != nil {
-			return err
+		for round := range s.options.productionRounds {
+			if err := c.measure(ctx, load.name, round, load.flags); err != nil {
+				return err
+			}
 		}
 	}
-	if err := c.restoreLeaders(ctx); err != nil {
-		return err
+	for round := 0; round < s.options.productionRounds && err == nil; round++ {
+		if err := c.restoreLeaders(ctx); err != nil {
+			return err
+		}
+		err = c.killLeader(ctx, func(metric string, value float64) {
+			s.record(measurement{Metric: metric, Broker: kind, Round: round, Value: value})
+		})
 	}
-	return c.killLeader(ctx, func(metric string, value float64) {
-		s.record(measurement{Metric: metric, Broker: kind, Value: value})
-	})
+	return err
 }
 
 func (s *suite) newProductionCluster(ctx context.Context, kind string) (*productionCluster, error) {
@@ -163,16 +169,12 @@ func (c *productionCluster) addUser(ctx context.Context) error {
 		"--topic", prefix, "--group", prefix, "--transactional-id", prefix, "-b", c.nodes[0].addr)
 }
 
-// load runs `moldau bench production`. It stores the result unless the name is empty.
+// load runs `moldau bench production`. It stores the result unless the round is warmUpTurn.
 func (c *productionCluster) load(
-	ctx context.Context, name string, duration time.Duration, flags []string,
+	ctx context.Context, name string, round int, duration time.Duration, flags []string,
 ) (*loadgen.Result, error) {
-	round := 0
-	if name == "" {
-		round = warmUpTurn
-	}
 	return c.suite.loadWithoutPrefault(ctx, c.nodes, anyCPU, name, round, slices.Concat(
-		[]string{"production", "-p", "12", "-r", "3", "--duration", duration.String()},
+		[]string{"production", "-p", "12", "-r", "3", "--duration", duration.String(), "--max-bytes", "10GB"},
 		c.connection, flags)...)
 }
 
@@ -187,7 +189,7 @@ func (c *productionCluster) warmUp(ctx context.Context, limit time.Duration, fla
 	}
 	for _, step := range [][]string{{"--interval", "10ms"}, nil} {
 		err := warmUp(ctx, c.nodes, limit, func() error {
-			_, err := c.load(ctx, "", round, slices.Concat([]string{"--warmup", "0s"}, step, flags))
+			_, err := c.load(ctx, "", warmUpTurn, round, slices.Concat([]string{"--warmup", "0s"}, step, flags))
 			return err
 		})
 		if err != nil {
@@ -197,7 +199,7 @@ func (c *productionCluster) warmUp(ctx context.Context, limit time.Duration, fla
 	return nil
 }
 
-func (c *productionCluster) measure(ctx context.Context, name string, flags []string) error {
+func (c *productionCluster) measure(ctx context.Context, name string, round int, flags []string) error {
 	s := c.suite
 	if err := s.prefault(); err != nil {
 		return err
@@ -206,7 +208,7 @@ func (c *productionCluster) measure(ctx context.Context, name string, flags []st
 	var r *loadgen.Result
 	stopProbe := startIdleProbe()
 	compilers, err := compilerShare(c.nodes, func() (err error) {
-		r, err = c.load(ctx, name, s.shrunkTime(percentileTime), append([]string{"--warmup", "5s"}, flags...))
+		r, err = c.load(ctx, name, round, s.shrunkTime(percentileTime), append([]string{"--warmup", "5s"}, flags...))
 		return err
 	})
 	machineStalls := stopProbe()
@@ -215,8 +217,8 @@ func (c *productionCluster) measure(ctx context.Context, name string, flags []st
 	}
 	l := latencyOf(r)
 	stalls, own := countStalls(r, machineStalls)
-	compilers /= r.Broker.Cores
-	s.recordWithPrefix(name, c.kind, 0, metrics{
+	compilers /= r.Broker.Cores // Convert the share of a core to the share of the brokers' CPU time.
+	s.recordWithPrefix(name, c.kind, round, metrics{
 		// A JVM that has run for hours no longer compiles, so the time of its compilers does not count.
 		"cpu": r.Broker.CPUSecondsPerGB * (1 - compilers), "p50": l.P50, "p99": l.P99, "p99.9": l.P999,
 		"busy":   100 * (r.Broker.CPUSeconds + r.Load.CPUSeconds) / r.Seconds / float64(r.Load.Processors),
@@ -226,7 +228,7 @@ func (c *productionCluster) measure(ctx context.Context, name string, flags []st
 	return nil
 }
 
-// A stall is a time during which the idle probe could not run.
+// A stall is a time during which the machine did not run the idle probe.
 type stall struct{ from, to time.Time }
 
 const (
@@ -236,8 +238,8 @@ const (
 	stallMs = 25
 )
 
-// countStalls returns the number of intervals of a run in which a record was stalled. own counts those during which
-// the machine had no stall.
+// countStalls returns the number of intervals of a run in which a record was delayed by stallMs. own counts those of
+// them that do not overlap with a stall of the machine.
 func countStalls(r *loadgen.Result, machine []stall) (all, own int) {
 	for i, peakMs := range r.PeakLatencies {
 		if peakMs < latencyOf(r).P50+stallMs {

@@ -94,19 +94,21 @@ var summaryRows = []struct{ metric, title, anchor string }{
 // sections lists the rows of each table of docs/performance.md, by the name of its section.
 var sections = []struct {
 	name string
-	rows []row
+	// rival is the heading of the column with the rival's results.
+	rival string
+	rows  []row
 }{
-	{"production", []row{
+	{"production", "Kafka", []row{
 		{groupProduction, "production-cpu", "Brokers' CPU time", "s/GB", speedup(3)},
 		{groupProduction, "production-busy", "Use of the machine, with the clients", "%", noTarget},
 		{groupProduction, "production-p50", "p50 latency", "ms", noTarget},
 		{groupProduction, "production-p99", "p99 latency", "ms", speedup(2)},
 		{groupProduction, "production-p99.9", "p99.9 latency", "ms", speedup(2)},
 		{groupProduction, "production-stalls", "Stalls", "count", noTarget},
-		{groupProduction, "production-own-stalls", "Stalls that the idle probe did not have", "count", noTarget},
+		{groupProduction, "production-own-stalls", "Stalls that the machine did not cause", "count", noTarget},
 		{groupProduction, "production-exactly-once-cpu", "Transactions and compaction: CPU time", "s/GB", speedup(3)},
 	}},
-	{"broker", []row{
+	{"broker", "Kafka", []row{
 		{groupProduce, "produce-none", "Produce without compression", "s/GB", speedup(4)},
 		{groupProduce, "produce-lz4", "Produce with lz4", "s/GB", speedup(1 / 0.7)},
 		{groupProduce, "produce-snappy", "Produce with snappy", "s/GB", speedup(1 / 0.7)},
@@ -122,12 +124,13 @@ var sections = []struct {
 		{groupPerfTest, "perf-test-produce", "`kafka-producer-perf-test.sh`", "records/s", noTarget},
 		{groupPerfTest, "perf-test-consume", "`kafka-consumer-perf-test.sh`", "records/s", noTarget},
 	}},
-	{"max-rate", []row{
+	{"max-rate", "Kafka", []row{
 		{groupMaxRate, "max-rate", "Maximum rate", "MB/s", noTarget},
-		{groupMaxRate, "max-rate-equal-p99", "p99 latency at Apache Kafka's maximum rate", "ms", speedup(1)},
+		{groupMaxRate, "max-rate-70-p99", "p99 latency at 70% of Kafka's maximum rate", "ms", noTarget},
+		{groupMaxRate, "max-rate-equal-p99", "p99 latency at Kafka's maximum rate", "ms", speedup(1)},
 		{groupMaxRate, "max-rate-p99", "p99 latency, each at its own maximum rate", "ms", speedup(1)},
 	}},
-	{"failover", []row{
+	{"failover", "Kafka", []row{
 		{groupCluster, "cluster-stop-gap", "The leader shuts down cleanly", "ms", atMost(50)},
 		{groupProduction, "production-leader-killed", "The leader's process is killed", "ms", atMost(500)},
 		{groupCluster, "cluster-controller-killed", "The killed leader is also the controller", "ms", atMost(1000)},
@@ -139,7 +142,7 @@ var sections = []struct {
 		{groupFrozen, "frozen-librdkafka-producer", "The leader hangs: librdkafka producer", "ms", atMost(5000)},
 		{groupFrozen, "frozen-librdkafka-consumer", "The leader hangs: librdkafka consumer", "ms", atMost(5000)},
 	}},
-	{"resources", []row{
+	{"resources", "Kafka", []row{
 		{groupStart, "start", "Start until the first acknowledged record", "ms", atMost(100)},
 		{groupIdle, "idle-rss", "Memory of an idle node", "MiB", atMost(48)},
 		{groupIdle, "idle-cpu", "CPU of an idle node", "%", atMost(0.3)},
@@ -150,7 +153,7 @@ var sections = []struct {
 		{groupPartitions, "partitions-restart", "10,000 partitions: start after a clean shutdown", "s", atMost(2)},
 		{groupPartitions, "partitions-killed", "10,000 partitions: start after kill -9", "s", atMost(4)},
 	}},
-	{"clients", []row{
+	{"clients", "Kafka", []row{
 		{groupConsuming, "join-classic-brisk", "500 members join a classic group", "s", speedup(2)},
 		{groupConsuming, "join-consumer-brisk", "500 members join a KIP-848 group", "s", speedup(2)},
 		{groupConsuming, "groups-idle", "CPU for 1,000 idle groups of 5 members", "%", speedup(3)},
@@ -159,16 +162,16 @@ var sections = []struct {
 		{groupDelays, "delays-lateness", "Delayed records: p99 lateness at 1,000 per second", "ms", atMost(200)},
 		{groupDelays, "delays-memory", "Ten million waiting records: additional memory", "MiB", atMost(200)},
 	}},
-	{"storage", []row{
+	{"storage", "Kafka", []row{
 		{groupKeys, "keys-first", "Key search over HTTP in 10 million records (1 GiB)", "s", atMost(3)},
 		{groupCompaction, "compaction-cpu", "Compaction of 10 million keys, each written twice", "s/GB", speedup(1.5)},
 		{groupTier, "tier-1", "Fetch remote records from a warm cache", "s/GB", speedup(4)},
-		{groupTierCold, "tier-cold", "Consume one partition from S3 (50 ms, 50 MB/s each)", "MB/s", atLeast(200)},
+		{groupTierCold, "tier-cold", "Consume one partition from S3 (50 ms and 50 MB/s per request)", "MB/s", atLeast(200)},
 		{groupTables, "tables-convert", "Iceberg: Avro converted to Parquet, per CPU-second", "MB/s", atLeast(40)},
 		{groupTables, "tables-visible-max", "100 active tables: longest time until visible", "s", atMost(60)},
 		{groupTables, "tables-rss-peak", "100 active tables: additional peak memory", "MiB", atMost(256)},
 	}},
-	{"diskless", []row{
+	{"diskless", "Ordinary topic", []row{
 		{groupDiskless, "diskless-p50", "p50 produce latency at 20 MB/s", "ms", atMost(150)},
 		{groupDiskless, "diskless-p99", "p99 produce latency", "ms", atMost(350)},
 		{groupDiskless, "diskless-traffic", "Traffic between racks per byte produced", "bytes", atMost(0.02)},
@@ -176,13 +179,13 @@ var sections = []struct {
 		{groupDiskless, "diskless-low-cost-cost", "Cost with an upload interval of 400 ms", "$/TB", speedup(10)},
 		{groupDiskless, "diskless-low-cost-p50", "p50 produce latency with that interval", "ms", atMost(150)},
 	}},
-	{"mirror", []row{
-		{groupMirror, "mirror-cpu", "CPU time of the standby, with MirrorMaker as the rival", "s/GB", speedup(5)},
+	{"mirror", "MirrorMaker", []row{
+		{groupMirror, "mirror-cpu", "CPU time of the standby", "s/GB", speedup(5)},
 		{groupMirror, "mirror-lag-p99", "50 ms round trip: p99 lag at 10,000 records/s", "ms", atMost(200)},
 		{groupMirror, "mirror-catch-up", "50 ms round trip: catching up", "MB/s", atLeast(60)},
 		{groupMirror, "mirror-failover", "Failover of 1,000 partitions and 100 groups", "s", atMost(3)},
 	}},
-	{"services", []row{
+	{"services", "Debezium", []row{
 		{groupConnect, "connect-capture-cpu", "PostgreSQL change capture: worker CPU per event", "µs", speedup(4)},
 		{groupConnect, "connect-capture-memory", "PostgreSQL change capture: peak memory", "MiB", speedup(8)},
 		{groupConnect, "connect-latency-p99", "p99 from commit to consumer at 1,000 changes/s", "ms", atMost(20)},
@@ -194,25 +197,25 @@ var sections = []struct {
 		{groupRegistry, "registry-produce", "Broker CPU with schema ID validation", "times", atMost(1.2)},
 		{groupRegistry, "registry-produce-lz4", "The same with lz4", "times", atMost(1.6)},
 	}},
-	{"streams", []row{
+	{"streams", "Kafka Streams", []row{
 		{groupStreams, "streams-filter", "Filter and map, per CPU-second", "records/s", speedup(3)},
 		{groupStreams, "streams-count", "Count over a million keys, per CPU-second", "records/s", speedup(2)},
 		{groupStreams, "streams-join", "Join with a million rows, per CPU-second", "records/s", speedup(2)},
 		{groupStreams, "streams-memory", "200 stateful tasks: peak memory", "MiB", speedup(5)},
 		{groupStreams, "streams-restart", "10 million keys: first result after kill -9", "s", atMost(2)},
 	}},
-	{"sql", []row{
+	{"sql", "Flink", []row{
 		{groupSQL, "sql-memory", "200 idle queries: memory of the SQL process", "MiB", atMost(100)},
 		{groupSQL, "sql-pull-p99", "1,000 pull queries by key per second: p99 latency", "ms", atMost(5)},
 		{groupSQL, "sql-distinct", "`COUNT(DISTINCT)` of a million values: CPU relative to 1,000", "times", atMost(5)},
 		{groupSQL, "sql-distinct-memory", "A million distinct values: peak memory", "MiB", atMost(512)},
 		{groupNexmark, "nexmark-mean", "Nexmark beside Flink: events per CPU-second", "1/s", speedup(1)},
 	}},
-	{"background", slices.Concat(
+	{"background", "Without the work", slices.Concat(
 		backgroundRows("sql", "50 busy SQL queries"), backgroundRows("iceberg", "An Iceberg backlog"),
 		backgroundRows("tier", "A consumer on S3"), backgroundRows("drain", "A drain"),
 	)},
-	{"scale", []row{
+	{"scale", "Kafka", []row{
 		{groupGrowth, "growth-100-rack-write", "100 brokers: writable after the loss of a rack", "s", atMost(104)},
 		{groupClients, "clients-join", "10,000 groups with 50,000 connections become stable", "s", atMost(60)},
 	}},
@@ -221,7 +224,7 @@ var sections = []struct {
 func backgroundRows(name, title string) []row {
 	return []row{
 		{groupBackground, "background-" + name + "-p99", title + ": produce p99", "ms", speedup(0.5)},
-		{groupBackground, "background-" + name + "-rate", title + ": own speed", "times", atLeast(0.1)},
+		{groupBackground, "background-" + name + "-rate", title + ": share of full speed", "times", atLeast(0.1)},
 	}
 }
 

@@ -355,9 +355,8 @@ func (s *suite) loadWithoutPrefault(
 	if err := json.Unmarshal(stdout.Bytes(), result); err != nil {
 		return nil, fmt.Errorf("moldau %s: %w", strings.Join(args, " "), err)
 	}
-	if result.Missing > 0 {
-		return nil, fmt.Errorf("moldau %s: %d acknowledged records were never received",
-			strings.Join(args, " "), result.Missing)
+	if result.IsUsageUnknown {
+		return nil, fmt.Errorf("moldau %s: a broker has exited\n%s", strings.Join(args, " "), b.logTail())
 	}
 	if round >= 0 {
 		s.results.Loads = append(s.results.Loads, load{
@@ -390,7 +389,7 @@ func (s *suite) save() error {
 	}
 	fmt.Fprintln(os.Stderr, "results:", filepath.ToSlash(file))
 	run := []*runResults{s.results}
-	fmt.Print(formatResults(onlyMeasured(outcomes(allRows(), run))))
+	fmt.Print(formatResults(onlyMeasured(outcomes(allRows(), run)), "Rival"))
 	if !s.options.writePages {
 		return nil
 	}

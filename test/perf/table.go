@@ -127,17 +127,18 @@ func (o outcome) formatTarget() string {
 	case t.atLeast > 0:
 		return "≥ " + formatNumber(t.atLeast)
 	case t.speedup < 1:
-		return "≤ " + formatNumber(1/t.speedup) + "×"
+		return "≤ " + formatNumber(1/t.speedup) + "× worse"
+	case t.speedup == 1:
+		return "no worse"
 	default:
-		return formatNumber(t.speedup) + "×"
+		return formatNumber(t.speedup) + "× better"
 	}
 }
 
 // formatResults formats the outcomes as a Markdown table that shows a target only if it is not met.
-func formatResults(all []outcome) string {
+func formatResults(all []outcome, rival string) string {
 	var b strings.Builder
-	b.WriteString("| Benchmark | Unit | Moldau | Rival | Difference | Missed target |\n" +
-		"|---|---|--:|--:|---|---|\n")
+	fmt.Fprintf(&b, "| Benchmark | Unit | Moldau | %s | Difference | Missed target |\n|---|---|--:|--:|---|---|\n", rival)
 	for _, o := range all {
 		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s | %s |\n", o.row.title, o.row.unit,
 			formatSpread(o.ours, o.ourRounds, o.oursTimedOut), formatSpread(o.theirs, o.theirRounds, o.theirsTimedOut),

@@ -55,7 +55,7 @@ func TestRowShowsOnlyAMissedTarget(t *testing.T) {
 func TestTableShowsTimedOutMeasurementAsLowerBound(t *testing.T) {
 	r := newResults("2026-01-01T00:00:00Z", "partitions-killed", []float64{3}, []float64{300})
 	r.Measurements[1].AtLeast = true
-	if text := formatResults(outcomes(allRows(), []*runResults{r})); !strings.Contains(text, "| 3 | more than 300 |") {
+	if text := formatResults(outcomes(allRows(), []*runResults{r}), "Rival"); !strings.Contains(text, "| 3 | more than 300 |") {
 		t.Error(text)
 	}
 }
@@ -66,7 +66,7 @@ func TestTableUsesNewestResultOfEachBenchmark(t *testing.T) {
 		newResults("2026-01-02T00:00:00Z", "start", []float64{50, 40, 60}, []float64{3000}),
 		newResults("2026-01-03T00:00:00Z", "flush", []float64{900}, []float64{100}),
 	}}
-	text := formatResults(outcomes(allRows(), p.runs))
+	text := formatResults(outcomes(allRows(), p.runs), "Rival")
 	for _, want := range []string{"| 900 | 100 | 9.0× higher |", "| 50 (40–60) | 3,000 | 60× lower |"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("the table does not contain %q:\n%s", want, text)

@@ -3,7 +3,7 @@ import { KafkaContainer } from "@testcontainers/kafka";
 import { checkRoundTrip, checkSubjects } from "./checks.js";
 
 test("orders in a container", async () => {
-  await using kafka = await new KafkaContainer("moldau:0.3.0")
+  await using kafka = await new KafkaContainer("moldau:0.4.0")
     .withExposedPorts(8081)
     .withCopyFilesToContainer([{ source: "../kafka.yaml", target: "/kafka.yaml" }])
     .withEnvironment({ MOLDAU_APPLY: "/kafka.yaml" })

@@ -8,7 +8,7 @@ import (
 )
 
 // Number is the semantic version of this release, without a leading "v".
-const Number = "0.3.0"
+const Number = "0.4.0"
 
 const modulePath = "moldau.dev/moldau"
 

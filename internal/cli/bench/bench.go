@@ -1,9 +1,13 @@
 package bench
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"math"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
@@ -29,7 +33,9 @@ With --rate, latency is measured from each request's scheduled time, even if the
 request was sent later. This avoids coordinated omission.
 
 By default a benchmark creates its own topic and deletes it afterwards. It writes
-at most half of the brokers' free disk space, or the amount set by --max-bytes.`,
+at most half of the brokers' free disk space, or the amount set by --max-bytes.
+It exits with 1 if its consumers have not received all records. Only the
+benchmark production continues after a change of a leader.`,
 		Example: `  moldau bench production -r 3                          # real producers and consumer groups
   moldau bench produce                                  # 10 seconds of 64 KiB batches
   moldau bench requests --connections 100               # one record per request
@@ -70,6 +76,9 @@ const (
 	defaultRounds     = 3
 )
 
+// maxRequestSize is the default of socket.request.max.bytes.
+const maxRequestSize = 100 << 20
+
 // ballast is the size in bytes of the heap ballast, an unused allocation that makes garbage collection less frequent.
 // GC pauses in the benchmark would otherwise be measured as broker latency. Without the ballast, an end-to-end run at
 // 30,000 records per second had 38 collections per second, each about 1 ms long.
@@ -79,7 +88,8 @@ const ballast = 128 << 20
 func newSession(env *cmdline.Env, cmd *cobra.Command) *session {
 	s := &session{env: env, connection: cmdline.NewConnection(env, cmd), output: cmdline.NewOutput(env, cmd)}
 	f := cmd.Flags()
-	f.StringVarP(&s.topic.Name, "topic", "t", "", "use this `topic`; an existing topic is neither changed nor deleted")
+	f.StringVarP(&s.topic.Name, "topic", "t", "",
+		"use this `topic`; if it exists, produce and requests append records to it")
 	f.IntVarP(&s.topic.Partitions, "partitions", "p", defaultPartitions, "`number` of partitions of a new topic")
 	f.IntVarP(&s.topic.ReplicationFactor, "replicas", "r", 0,
 		"`number` of replicas of a new topic (default: the cluster's)")
@@ -122,8 +132,10 @@ func (s *session) prepare(cmd *cobra.Command) error {
 		s.topic.Configs[key] = value
 	}
 	switch {
-	case s.topic.Partitions < 1:
-		return cmdline.Usagef("--partitions %d: want at least 1", s.topic.Partitions)
+	case s.topic.Partitions < 1 || s.topic.Partitions > math.MaxInt32:
+		return cmdline.Usagef("--partitions %d: want at least 1, and fewer than two billion", s.topic.Partitions)
+	case s.topic.ReplicationFactor > math.MaxInt16:
+		return cmdline.Usagef("--replicas %d: want at most the number of brokers", s.topic.ReplicationFactor)
 	case cmd.Flags().Changed("replicas") && s.topic.ReplicationFactor < 1:
 		return cmdline.Usagef("--replicas %d: want at least 1", s.topic.ReplicationFactor)
 	case s.window.Duration < 0 || s.window.Warmup < 0:
@@ -134,6 +146,11 @@ func (s *session) prepare(cmd *cobra.Command) error {
 		return cmdline.Usagef("--rounds %d: want at least 1", s.rounds)
 	case len(s.against) == 0 && (cmd.Flags().Changed("rounds") || len(s.againstPIDs) > 0):
 		return cmdline.Usagef("--rounds and --against-pid require --against")
+	}
+	for _, name := range []string{"record-size", "batch-size"} {
+		if flag := cmd.Flags().Lookup(name); flag != nil && *flag.Value.(*human.Size) > maxRequestSize {
+			return cmdline.Usagef("--%s %s: want at most %s", name, flag.Value, human.Bytes(maxRequestSize))
+		}
 	}
 	return nil
 }
@@ -169,10 +186,12 @@ func (s *session) run(
 	if len(s.against) == 0 {
 		result, err := measured(ctx, a)
 		progress.Done()
-		if err != nil {
-			return s.connection.Explain(err)
+		if result == nil {
+			return s.explain(err)
 		}
-		return s.output.Write(result, func() error { return s.writeResult(result) })
+		// There is both a result and an error if the topic could not be deleted.
+		writeErr := s.output.Write(result, func() error { return s.writeResult(result) })
+		return cmp.Or(writeErr, checkDelivery(result), s.explain(err))
 	}
 	b, err := s.open(ctx, s.against, s.againstPIDs)
 	if err != nil {
@@ -184,9 +203,18 @@ func (s *session) run(
 	})
 	progress.Done()
 	if err != nil {
-		return s.connection.Explain(err)
+		return s.explain(err)
 	}
-	return s.output.Write(comparison, func() error { return s.writeComparison(a, b, comparison) })
+	err = s.output.Write(comparison, func() error { return s.writeComparison(a, b, comparison) })
+	return cmp.Or(err, checkDelivery(slices.Concat(comparison.A, comparison.B)...))
+}
+
+// explain adds a hint to the error of a run, which may be nil.
+func (s *session) explain(err error) error {
+	if errors.Is(err, loadgen.ErrUnknownFreeSpace) {
+		return cmdline.WithHint(err, "set --max-bytes, or give the user the permission Describe on the cluster")
+	}
+	return s.connection.Explain(err)
 }
 
 // noteExistingTopic warns that the topic creation flags are ignored if the topic already exists. This is not an error,
@@ -201,7 +229,7 @@ func (s *session) noteExistingTopic(ctx context.Context) {
 	}
 	defer admin.Close()
 	if topics, err := admin.ListTopics(ctx, s.topic.Name); err == nil && topics.Has(s.topic.Name) {
-		s.env.Notef("topic %s exists and is used as it is: ignoring %s",
+		s.env.Notef("topic %s exists: ignoring %s",
 			s.topic.Name, strings.Join(s.newTopicFlags, ", "))
 	}
 }

@@ -50,6 +50,9 @@ const saturationThreshold = 0.9
 func notes(r *loadgen.Result) []string {
 	var notes []string
 	add := func(format string, args ...any) { notes = append(notes, fmt.Sprintf(format, args...)) }
+	if r.Records == 0 && r.Latency == nil {
+		return []string{"Nothing was measured, because the run ended too early: see --duration and --max-bytes."}
+	}
 	mode := "at maximum speed, so the latencies are those of a saturated cluster; see --rate"
 	if r.Latency != nil && r.Latency.Corrected {
 		mode = "at a fixed rate; latencies count from when a record or request was due"
@@ -58,13 +61,16 @@ func notes(r *loadgen.Result) []string {
 	if r.Ended == loadgen.EndedByLimit {
 		add("The run stopped early at the byte limit: see --max-bytes.")
 	}
-	const late = 0.1
-	if r.BehindSeconds > late {
-		add("The cluster could not sustain the rate: at the end, the load generator was %.1f s behind.",
-			r.BehindSeconds)
+	const lateSeconds = 0.5
+	if r.BehindSeconds > lateSeconds {
+		cause := "cluster"
+		if l := r.Load.Late; l != nil && l.Max/1e3 > r.BehindSeconds/2 {
+			cause = "load generator's machine"
+		}
+		add("The %s could not sustain the rate: at the end, the clients were %.1f s behind.", cause, r.BehindSeconds)
 	}
-	if r.Missing > 0 {
-		add("%s were acknowledged but never consumed.", human.Count(r.Missing, "record"))
+	if r.IsUsageUnknown {
+		add("The brokers' CPU time is unknown, because one of their processes has exited or cannot be read.")
 	}
 	available := float64(r.Load.MaxProcs) * r.Seconds
 	if r.Load.CPUSeconds > saturationThreshold*available && available > 0 {
@@ -85,6 +91,25 @@ func (s *session) writeComparison(a, b *loadgen.Cluster, c *loadgen.Comparison) 
 	}
 	s.env.Notef("A is %s, B is %s; medians of %s on each, alternating.",
 		clusterLabel(a), clusterLabel(b), human.Count(len(c.A), "round"))
+	for i, results := range [][]*loadgen.Result{c.A, c.B} {
+		for round, r := range results {
+			for _, warning := range notes(r)[1:] {
+				s.env.Notef("%c, round %d: %s", 'A'+i, round+1, warning)
+			}
+		}
+	}
+	return nil
+}
+
+// checkDelivery returns an error if the consumers of a run have not received all records.
+func checkDelivery(results ...*loadgen.Result) error {
+	for _, r := range results {
+		if r.Missing > 0 {
+			return cmdline.WithHint(fmt.Errorf("the consumers on %s have not received %s, which the latencies omit",
+				strings.Join(r.Cluster.Bootstrap, ","), human.Count(r.Missing, "acknowledged record")),
+				"the records are late or lost; lower --rate, or add --keep and count them in the topic")
+		}
+	}
 	return nil
 }
 

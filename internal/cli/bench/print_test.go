@@ -55,7 +55,11 @@ func TestBenchmarkOutputWarnsAboutUnreliableResults(t *testing.T) {
 		{"nothing", func(*loadgen.Result) {}, ""},
 		{"byte limit", func(r *loadgen.Result) { r.Ended = loadgen.EndedByLimit }, "--max-bytes"},
 		{"rate", func(r *loadgen.Result) { r.Latency.Corrected, r.BehindSeconds = true, 3.2 }, "3.2 s behind"},
-		{"missing", func(r *loadgen.Result) { r.Missing = 7 }, "7 records"},
+		{"a paused generator", func(r *loadgen.Result) {
+			r.BehindSeconds = 5
+			r.Load.Late = &loadgen.Latency{Max: 4900}
+		}, "load generator's machine could not"},
+		{"an exited broker", func(r *loadgen.Result) { r.IsUsageUnknown = true }, "CPU time is unknown"},
 		{"load", func(r *loadgen.Result) { r.Load.CPUSeconds = 19 }, "all its CPUs"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -70,5 +74,12 @@ func TestBenchmarkOutputWarnsAboutUnreliableResults(t *testing.T) {
 				t.Errorf("notes %q, want one about %q", all, test.want)
 			}
 		})
+	}
+}
+
+func TestMissingRecordsFailTheBenchmark(t *testing.T) {
+	err := checkDelivery(&loadgen.Result{}, &loadgen.Result{Missing: 7})
+	if err == nil || !strings.Contains(err.Error(), "7 acknowledged records") {
+		t.Errorf("got %v", err)
 	}
 }

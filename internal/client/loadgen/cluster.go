@@ -126,8 +126,8 @@ func (c *Cluster) localPIDs() []int {
 
 // Topic specifies the topic that a benchmark uses.
 type Topic struct {
-	// Name is the name of the topic. If it is empty, a random name is generated. An existing topic is used unchanged
-	// and is not deleted.
+	// Name is the name of the topic. If it is empty, a random name is generated. An existing topic keeps its settings
+	// and is not deleted, but producers append to it.
 	Name string `json:"name,omitempty"`
 	// Partitions is the number of partitions of a newly created topic.
 	Partitions int `json:"partitions"`
@@ -144,6 +144,8 @@ type topic struct {
 	name    string
 	id      [16]byte
 	created bool
+	// idPrefix starts the IDs of the run's groups and transactions. It is unique, so that no application is disturbed.
+	idPrefix string
 	// leaders lists the brokers that lead partitions of the topic, ordered by broker ID.
 	leaders []leader
 	// partitions is the number of partitions of the topic.
@@ -171,6 +173,7 @@ func (c *Cluster) prepareTopic(ctx context.Context, scenario string, t Topic) (*
 	if t.Name == "" {
 		ready.name = fmt.Sprintf("moldau-bench-%s-%08x", scenario, rand.Uint32())
 	}
+	ready.idPrefix = fmt.Sprintf("%s-%08x-", ready.name, rand.Uint32())
 	configs := map[string]*string{
 		"retention.ms":         kadm.StringPtr(strconv.FormatInt(retention.Milliseconds(), 10)),
 		"file.delete.delay.ms": kadm.StringPtr(strconv.FormatInt(fileDeleteDelay.Milliseconds(), 10)),
@@ -267,25 +270,30 @@ func (c *Cluster) resolveLeaders(ctx context.Context, t *topic) error {
 // freeSpaceFraction is the fraction of the free disk space that a run may fill if no byte limit is configured.
 const freeSpaceFraction = 0.5
 
-// maxDefaultBytes caps the default byte limit of a run. It applies if the disks are large or their free space is
-// unknown.
+// maxDefaultBytes caps the default byte limit of a run.
 const maxDefaultBytes = 64 << 30
 
-// byteLimit returns the number of bytes that a run may produce. This is the configured limit if it is positive.
-// Otherwise it is half of the free space of the fullest log directory, up to maxDefaultBytes.
-func (c *Cluster) byteLimit(ctx context.Context, configured int64) int64 {
-	if configured > 0 {
-		return configured
+// ErrUnknownFreeSpace means that a run has no limit on its bytes, and that the brokers do not report their free space.
+var ErrUnknownFreeSpace = errors.New(
+	"the benchmark could fill the brokers' disks, because it cannot read their free space")
+
+// byteLimit returns the number of bytes that a run may produce. This is Window.MaxBytes if it is positive. Otherwise it
+// is half of the free space of the fullest log directory, up to maxDefaultBytes. Brokers on this machine are assumed to
+// share a disk.
+func (c *Cluster) byteLimit(ctx context.Context, w Window) (int64, error) {
+	if w.MaxBytes > 0 {
+		return w.MaxBytes, nil
 	}
-	limit := int64(maxDefaultBytes)
-	dirs, err := c.admin.DescribeAllLogDirs(ctx, nil)
-	if err != nil {
-		return limit // Use the default byte limit if the cluster does not support or denies DescribeLogDirs.
-	}
+	limit, isKnown := int64(maxDefaultBytes), false
+	dirs, _ := c.admin.DescribeAllLogDirs(ctx, nil) // After an error, it has the directories of the other brokers.
 	dirs.Each(func(d kadm.DescribedLogDir) {
 		if d.Err == nil && d.UsableBytes >= 0 {
-			limit = min(limit, int64(freeSpaceFraction*float64(d.UsableBytes)))
+			limit = min(limit, int64(freeSpaceFraction*float64(d.UsableBytes))/int64(max(len(c.pids), 1)))
+			isKnown = true
 		}
 	})
-	return limit
+	if !isKnown && w.Bytes == 0 {
+		return 0, ErrUnknownFreeSpace
+	}
+	return max(limit, 1), nil
 }

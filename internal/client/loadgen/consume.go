@@ -83,7 +83,7 @@ func (c *Cluster) fill(ctx context.Context, t *topic, o ConsumeOptions) error {
 		}
 	}
 	_, err = c.produce(ctx, ScenarioConsume, t, ProduceOptions{
-		Topic: o.Topic, Window: Window{Bytes: min(o.Fill, c.byteLimit(ctx, 0))},
+		Topic: o.Topic, Window: Window{Bytes: o.Fill},
 		Connections: 2, InFlight: 2, RecordSize: o.RecordSize, BatchSize: o.BatchSize, Acks: -1, Codec: o.Codec,
 	})
 	return err

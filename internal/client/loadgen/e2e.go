@@ -87,7 +87,11 @@ func (c *Cluster) EndToEnd(ctx context.Context, o EndToEndOptions) (_ *Result, e
 	if o.Rate > 0 {
 		loop = openLoop
 	}
-	r := newRun(o.Window, c.byteLimit(ctx, o.Window.MaxBytes), loop, c.usage)
+	limit, err := c.byteLimit(ctx, o.Window)
+	if err != nil {
+		return nil, err
+	}
+	r := newRun(o.Window, limit, loop, c.usage)
 	e := &endToEnd{run: r, topic: t, options: o, versions: versions, start: sync.OnceValue(r.now)}
 	workers := make([]func(context.Context) error, 0, len(producers)+len(consumers))
 	for i, conn := range consumers {
@@ -101,7 +105,7 @@ func (c *Cluster) EndToEnd(ctx context.Context, o EndToEndOptions) (_ *Result, e
 		return nil, err
 	}
 	result := c.result(ScenarioEndToEnd, r, o, versions)
-	result.Missing = max(e.acked.Load()-e.received.Load(), 0)
+	result.setMissing(e.acked.Load() - e.received.Load())
 	return result, nil
 }
 

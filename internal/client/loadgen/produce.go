@@ -65,7 +65,11 @@ func (c *Cluster) produce(ctx context.Context, scenario string, t *topic, o Prod
 	if o.Rate > 0 {
 		loop = openLoop
 	}
-	r := newRun(o.Window, c.byteLimit(ctx, o.Window.MaxBytes), loop, c.usage)
+	limit, err := c.byteLimit(ctx, o.Window)
+	if err != nil {
+		return nil, err
+	}
+	r := newRun(o.Window, limit, loop, c.usage)
 	workers := make([]func(context.Context) error, 0, len(conns))
 	for i, conn := range conns {
 		p := &producer{
@@ -74,7 +78,7 @@ func (c *Cluster) produce(ctx context.Context, scenario string, t *topic, o Prod
 		}
 		partitions := t.leaders[i%len(t.leaders)].partitions
 		if o.Transaction != nil {
-			o.transactionalID = new(fmt.Sprintf("%s-%d", t.name, i))
+			o.transactionalID = new(fmt.Sprint(t.idPrefix, i))
 			p.frames = produceFrames(t, partitions, version, batch, o)
 			p.transactor, err = c.newTransactor(ctx, *o.transactionalID, *o.Transaction, p.frames, batch)
 			if err != nil {

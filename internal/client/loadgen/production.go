@@ -47,7 +47,7 @@ type ProductionOptions struct {
 }
 
 const (
-	// stampHeader names the header that has the scheduled send time of a record and its number, in eight bytes each.
+	// stampHeader names the header that has the scheduled send time of a record and its ID, in eight bytes each.
 	stampHeader = "stamp"
 	// distinctValueBytes is the total size of the values that the producers repeat. It exceeds the size of any batch,
 	// so that the repetition does not help the compression.
@@ -67,7 +67,10 @@ func (c *Cluster) Production(ctx context.Context, o ProductionOptions) (_ *Resul
 	if !t.created {
 		return nil, errExistingTopic(t)
 	}
-	limit := c.byteLimit(ctx, o.Window.MaxBytes)
+	limit, err := c.byteLimit(ctx, o.Window)
+	if err != nil {
+		return nil, err
+	}
 	p := &production{cluster: c, topic: t, options: o, run: newRun(o.Window, limit, openLoop, c.usage)}
 	defer p.close(ctx)
 	workers, err := p.connect(ctx)
@@ -79,7 +82,7 @@ func (c *Cluster) Production(ctx context.Context, o ProductionOptions) (_ *Resul
 	}
 	result := c.result(ScenarioProduction, p.run, o, nil)
 	result.CompressedBytes = p.compressedBytes.Load()
-	result.Missing = max(p.undelivered.Load(), 0)
+	result.setMissing(p.undelivered())
 	return result, nil
 }
 
@@ -92,12 +95,20 @@ type production struct {
 
 	clients []*kgo.Client
 	groups  []string
-	values  [][]byte
+	// received holds the receipts of each group.
+	received []*receipts
+	values   [][]byte
 	// producing counts the producers that have not finished.
-	producing sync.WaitGroup
-	// undelivered is the number of acknowledged records times the number of groups, less their first deliveries.
-	undelivered     atomic.Int64
-	compressedBytes atomic.Int64
+	producing                     sync.WaitGroup
+	acknowledged, compressedBytes atomic.Int64
+}
+
+// undelivered returns the number of acknowledged records that the slowest group has not received.
+func (p *production) undelivered() (records int64) {
+	for _, r := range p.received {
+		records = max(records, p.acknowledged.Load()-r.count.Load())
+	}
+	return records
 }
 
 // connect creates the clients, waits until the groups are stable, and returns the workers.
@@ -109,8 +120,9 @@ func (p *production) connect(ctx context.Context) (workers []func(context.Contex
 		return p.awaitDelivery(ctx)
 	})
 	for g := range o.Groups {
-		p.groups = append(p.groups, fmt.Sprint(p.topic.name, "-", g))
+		p.groups = append(p.groups, fmt.Sprint(p.topic.idPrefix, g))
 		received := &receipts{producers: uint64(o.Producers), next: map[[2]uint64]uint64{}}
+		p.received = append(p.received, received)
 		for range o.Members {
 			member, err := p.newClient(p.consumerOptions(p.groups[g])...)
 			if err != nil {
@@ -130,6 +142,9 @@ func (p *production) connect(ctx context.Context) (workers []func(context.Contex
 		producer, err := p.newClient(p.producerOptions(i)...)
 		if err != nil {
 			return nil, err
+		}
+		if _, _, err := producer.ProducerID(ctx); err != nil {
+			return nil, fmt.Errorf("initialize a producer: %w", err)
 		}
 		p.producing.Add(1)
 		workers = append(workers, (&libraryProducer{production: p, client: producer, index: i}).work)
@@ -151,7 +166,7 @@ func (p *production) producerOptions(i int) []kgo.Opt {
 		kgo.ProducerBatchCompression(client.Compression(compress.Codec(p.options.Codec))),
 	}
 	if p.options.Transaction > 0 {
-		options = append(options, kgo.TransactionalID(fmt.Sprint(p.topic.name, "-", i)))
+		options = append(options, kgo.TransactionalID(fmt.Sprint(p.topic.idPrefix, i)))
 	}
 	return options
 }
@@ -174,14 +189,14 @@ func (p *production) awaitGroups(ctx context.Context) error {
 		for {
 			described, err := p.cluster.admin.DescribeGroups(ctx, group)
 			d := described[group]
-			if errors.Is(d.Err, kerr.GroupAuthorizationFailed) {
-				return fmt.Errorf("describe group %s: %w", group, d.Err)
+			if err = errors.Join(err, d.Err); errors.Is(err, kerr.GroupAuthorizationFailed) {
+				return fmt.Errorf("describe group %s: %w", group, err)
 			}
 			if len(d.Members) == p.options.Members && len(d.AssignedPartitions()[p.topic.name]) == p.topic.partitions {
 				break
 			}
 			if pause.For(ctx, readyPollInterval) != nil {
-				return fmt.Errorf("group %s did not become stable: %w", group, errors.Join(ctx.Err(), err, d.Err))
+				return fmt.Errorf("group %s did not become stable: %w", group, errors.Join(ctx.Err(), err))
 			}
 		}
 	}
@@ -191,7 +206,7 @@ func (p *production) awaitGroups(ctx context.Context) error {
 // awaitDelivery waits until the producers have finished and the groups have all records, or until deliveryTimeout.
 func (p *production) awaitDelivery(ctx context.Context) error {
 	p.producing.Wait()
-	for deadline := time.Now().Add(deliveryTimeout); p.undelivered.Load() > 0 && time.Now().Before(deadline); {
+	for deadline := time.Now().Add(deliveryTimeout); p.undelivered() > 0 && time.Now().Before(deadline); {
 		if err := pause.For(ctx, readyPollInterval); err != nil {
 			return err
 		}
@@ -205,7 +220,7 @@ func (p *production) close(ctx context.Context) {
 		closing.Go(client.Close)
 	}
 	closing.Wait()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), adminTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), deliveryTimeout)
 	defer cancel()
 	_, _ = p.cluster.admin.DeleteGroups(ctx, p.groups...) // Without the permission, the empty groups expire.
 }
@@ -239,20 +254,19 @@ func (p *production) consume(ctx context.Context, member *kgo.Client, received *
 			if len(r.Headers) != 1 || len(r.Headers[0].Value) != 2*stampSize {
 				return fmt.Errorf("another client has written to topic %s", p.topic.name)
 			}
-			if due, number := readStamp(r); received.add(r.Partition, number) {
+			if due, id := readStamp(r); received.add(r.Partition, id) {
 				p.run.observeDelivery(shard, due, now)
-				p.undelivered.Add(-1)
 			}
 		}
 	}
 }
 
-func newStamp(due time.Duration, number uint64) []kgo.RecordHeader {
+func newStamp(due time.Duration, id uint64) []kgo.RecordHeader {
 	stamp := binary.BigEndian.AppendUint64(make([]byte, 0, 2*stampSize), uint64(due))
-	return []kgo.RecordHeader{{Key: stampHeader, Value: binary.BigEndian.AppendUint64(stamp, number)}}
+	return []kgo.RecordHeader{{Key: stampHeader, Value: binary.BigEndian.AppendUint64(stamp, id)}}
 }
 
-func readStamp(r *kgo.Record) (due time.Duration, number uint64) {
+func readStamp(r *kgo.Record) (due time.Duration, id uint64) {
 	stamp := r.Headers[0].Value
 	return time.Duration(binary.BigEndian.Uint64(stamp)), binary.BigEndian.Uint64(stamp[stampSize:])
 }
@@ -260,23 +274,27 @@ func readStamp(r *kgo.Record) (due time.Duration, number uint64) {
 // receipts recognizes the records that a group receives again, for example after a rebalance. If they counted, they
 // would hide missing records.
 //
-// The number of a record, modulo the number of producers, is its producer. The numbers of one producer increase within
-// each partition.
+// Each record has an ID. The ID modulo the number of producers identifies its producer, and the IDs of one producer
+// increase within each partition.
 type receipts struct {
-	mu        sync.Mutex
 	producers uint64
-	// next holds the least number that is new, for each partition and producer.
+	// count is the number of distinct records that the group has received.
+	count atomic.Int64
+
+	mu sync.Mutex
+	// next holds the highest received ID plus one, for each partition and producer.
 	next map[[2]uint64]uint64
 }
 
 // add reports whether the group receives the record for the first time.
-func (r *receipts) add(partition int32, number uint64) bool {
+func (r *receipts) add(partition int32, id uint64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	key := [2]uint64{uint64(partition), number % r.producers}
-	isNew := number >= r.next[key]
+	key := [2]uint64{uint64(partition), id % r.producers}
+	isNew := id >= r.next[key]
 	if isNew {
-		r.next[key] = number + 1
+		r.next[key] = id + 1
+		r.count.Add(1)
 	}
 	return isNew
 }
@@ -300,9 +318,6 @@ func (l *libraryProducer) work(ctx context.Context) (err error) {
 		return err
 	}
 	defer l.pacer.close()
-	if _, _, err := l.client.ProducerID(ctx); err != nil {
-		return fmt.Errorf("initialize a producer: %w", err)
-	}
 	// The bursts of the producers are spread evenly over the interval.
 	interval := l.options.Interval
 	phase := interval * time.Duration(l.index) / time.Duration(l.options.Producers)
@@ -340,18 +355,21 @@ func (l *libraryProducer) transact(ctx context.Context) error {
 	return nil
 }
 
-// sendUntil sends the records that are due before a time, or until the run stops, and waits for their responses.
+// sendUntil sends the records that are due before end, unless the run stops earlier, and waits for their responses.
 func (l *libraryProducer) sendUntil(ctx context.Context, end time.Duration) error {
 	o := l.options
-	for due := l.due(); due < end && l.failure.Load() == nil && l.run.spend(o.RecordSize); due = l.due() {
+	for due := l.due(); due < end && l.failure.Load() == nil; due = l.due() {
 		if err := l.run.sleep(l.pacer, due); err != nil {
 			return err
 		}
-		number := l.sent*o.Producers + l.index
+		if !l.run.spend(o.RecordSize) {
+			break
+		}
+		id := l.sent*o.Producers + l.index
 		l.client.Produce(ctx, &kgo.Record{
 			Key:     strconv.AppendInt([]byte("customer-"), int64(rand.IntN(o.Keys)), 10),
-			Value:   l.values[number%len(l.values)],
-			Headers: newStamp(due, uint64(number)),
+			Value:   l.values[id%len(l.values)],
+			Headers: newStamp(due, uint64(id)),
 		}, l.acknowledge)
 		l.sent++
 	}
@@ -369,8 +387,8 @@ func (l *libraryProducer) acknowledge(r *kgo.Record, err error) {
 		l.failure.CompareAndSwap(nil, new(err))
 		return
 	}
-	l.undelivered.Add(int64(l.options.Groups))
+	l.acknowledged.Add(1)
 	if due, _ := readStamp(r); l.run.inWindow(due) {
-		l.run.meter.shard(l.index).count(counts{records: 1, bytes: int64(len(r.Key) + len(r.Value))})
+		l.run.count(l.run.meter.shard(l.index), counts{records: 1, bytes: int64(len(r.Key) + len(r.Value))})
 	}
 }

@@ -35,7 +35,8 @@ type Result struct {
 	// APIVersions maps the name of each Kafka API that the benchmark used to the version of its requests.
 	APIVersions map[string]int16 `json:"apiVersions,omitempty"`
 	Load        LoadInfo         `json:"load"`
-	// Seconds is the duration of the measurement. Ended is the reason why it ended, one of the EndedBy constants.
+	// Seconds is the duration of the measurement. At a fixed rate, it lasts until the last response that counts. Ended
+	// is the reason why it ended, one of the EndedBy constants.
 	Seconds float64 `json:"seconds"`
 	Ended   string  `json:"ended"`
 	// Requests, Records and Bytes are the totals that completed during the measurement. Bytes is the size of the record
@@ -50,18 +51,21 @@ type Result struct {
 	Transactions int64 `json:"transactions,omitempty"`
 	// BytesEachSecond holds the number of bytes transferred in each second of the measurement.
 	BytesEachSecond []int64 `json:"bytesEachSecond"`
-	// Missing is the number of acknowledged records that no consumer received. Only end-to-end runs set it.
+	// Missing is the number of acknowledged records that the slowest group of consumers had not received 10 s after the
+	// run. They are lost or late, and Latency omits them. Only runs with consumers set it, unless they are interrupted.
 	Missing int64 `json:"missing,omitempty"`
-	// BehindSeconds is how far a fixed-rate (open-loop) benchmark was behind its send schedule when it ended. A large
-	// value means that the cluster cannot sustain the rate.
+	// BehindSeconds is how far the producers or consumers of a fixed-rate (open-loop) benchmark were behind the
+	// schedule when it ended. A large value means that the rate could not be sustained.
 	BehindSeconds float64  `json:"behindSeconds,omitempty"`
 	Latency       *Latency `json:"latency,omitempty"`
 	// PeakLatencies has the highest latency of the records that were due in each PeakInterval since MeasuredFrom, in
 	// milliseconds. Only runs with consumers set it.
 	PeakLatencies []float64 `json:"peakLatenciesMs,omitempty"`
 	MeasuredFrom  time.Time `json:"measuredFrom"`
-	// Broker is the resource usage of the brokers. It is nil unless they run on this machine.
-	Broker *Usage `json:"broker,omitempty"`
+	// Broker is the resource usage of the brokers. It is nil unless they run on this machine. It is also nil if
+	// IsUsageUnknown is true, which means that one of their processes could not be read for the whole time.
+	Broker         *Usage `json:"broker,omitempty"`
+	IsUsageUnknown bool   `json:"usageUnknown,omitempty"`
 }
 
 // ClusterInfo identifies the cluster that was measured.
@@ -152,6 +156,12 @@ func (r *Result) rate(n int64) float64 {
 	return float64(n) / r.Seconds
 }
 
+func (r *Result) setMissing(records int64) {
+	if r.Ended != EndedByInterrupt { // An interrupted run does not wait for its consumers.
+		r.Missing = max(records, 0)
+	}
+}
+
 // result builds the Result of a finished run.
 func (c *Cluster) result(scenario string, r *run, parameters any, versions map[string]int16) *Result {
 	sum := r.meter.counts()
@@ -177,7 +187,8 @@ func (c *Cluster) result(scenario string, r *run, parameters any, versions map[s
 	result.Load.CPUSeconds = r.used.own
 	result.Load.Late = newLatency(r.wakeDelays.hist, openLoop)
 	result.BehindSeconds = max(time.Duration(r.maxDelay.Load()).Seconds(), 0)
-	if len(c.pids) > 0 {
+	result.IsUsageUnknown = r.used.isPartial
+	if len(c.pids) > 0 && !r.used.isPartial {
 		u := &Usage{PIDs: c.pids, CPUSeconds: r.used.cpu, RSS: r.used.rss}
 		if r.seconds > 0 {
 			u.Cores = u.CPUSeconds / r.seconds

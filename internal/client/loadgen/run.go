@@ -21,7 +21,7 @@ type Window struct {
 	// Bytes ends the measurement after this many bytes have been produced or fetched. Zero means no such limit.
 	Bytes int64 `json:"bytes,omitempty"`
 	// MaxBytes limits the total number of bytes that a run produces, including the warm-up. Zero means half of the
-	// brokers' free disk space, up to 64 GiB.
+	// brokers' free disk space, up to 64 GiB. If that is unknown and Bytes is zero, the run returns ErrUnknownFreeSpace.
 	MaxBytes int64 `json:"maxBytes,omitempty"`
 	// Progress, if not nil, is called about once per second during the run.
 	Progress func(Progress) `json:"-"`
@@ -80,7 +80,9 @@ type run struct {
 	// measureStart is the start of the measurement, in nanoseconds since the run was created. maxDelay is how far the
 	// slowest fixed-rate sender was behind its schedule when the run ended, in nanoseconds.
 	measureStart, maxDelay atomic.Int64
-	epoch                  time.Time
+	// lastCounted is the time of the last response that has counted, in the unit of measureStart.
+	lastCounted atomic.Int64
+	epoch       time.Time
 
 	// The fields below hold the run's duration, resource usage, reason for ending and throughput per second.
 	seconds   float64
@@ -129,10 +131,16 @@ func (r *run) inWindow(due time.Duration) bool {
 	return r.phase.Load() != warming && due >= time.Duration(r.measureStart.Load())
 }
 
-// sleep waits until the scheduled time due. It records the wake-up delay separately, because that delay is caused by
-// the load generator and not by the cluster.
+// sleep waits until the scheduled time due, or until the run has stopped. It records the wake-up delay separately,
+// because that delay is caused by the load generator and not by the cluster.
 func (r *run) sleep(p *pacer, due time.Duration) error {
+	const checkInterval = 100 * time.Millisecond
 	d := due - r.now()
+	for ; d > 2*checkInterval; d = due - r.now() {
+		if err := p.sleep(checkInterval); err != nil || r.isStopped() {
+			return err
+		}
+	}
 	if err := p.sleep(d); err != nil {
 		return err
 	}
@@ -151,10 +159,18 @@ func (r *run) complete(s *shard, due time.Duration, c counts) {
 		counted = timed
 	}
 	if counted {
-		s.count(c)
+		r.count(s, c)
 		if timed {
 			s.observe(r.now() - due)
 		}
+	}
+}
+
+// count adds a response to the totals of the measurement.
+func (r *run) count(s *shard, c counts) {
+	s.count(c)
+	if r.phase.Load() == ended {
+		raise(&r.lastCounted, r.now())
 	}
 }
 
@@ -165,16 +181,19 @@ func (r *run) observeDelivery(s *shard, due, now time.Duration) {
 		s.observe(now - due)
 		s.observePeak(int((due-time.Duration(r.measureStart.Load()))/PeakInterval), now-due)
 	}
+	if r.loop == openLoop && r.phase.Load() == ended {
+		r.recordDelay(now - due)
+	}
 }
 
-// recordDelay records how far a fixed-rate sender was behind its schedule when the run ended. Only the maximum over all
-// senders is kept.
-func (r *run) recordDelay(late time.Duration) {
-	for {
-		longest := r.maxDelay.Load()
-		if int64(late) <= longest || r.maxDelay.CompareAndSwap(longest, int64(late)) {
-			return
-		}
+// recordDelay records how far a producer or consumer was behind the schedule when a fixed-rate run ended. Only the
+// maximum is kept.
+func (r *run) recordDelay(late time.Duration) { raise(&r.maxDelay, late) }
+
+// raise sets a value to d unless it is higher already.
+func raise(value *atomic.Int64, d time.Duration) {
+	for old := value.Load(); int64(d) > old && !value.CompareAndSwap(old, int64(d)); {
+		old = value.Load()
 	}
 }
 
@@ -217,6 +236,12 @@ func (r *run) execute(outer context.Context, workers []func(context.Context) err
 	late := !wait(ctx, finished, drainTimeout)
 	cancel()
 	<-finished
+	// Late responses count at a fixed rate, so their time and their cost must count too. The throughput would otherwise
+	// be the offered rate, even if the cluster has achieved less.
+	if last := time.Duration(r.lastCounted.Load() - r.measureStart.Load()).Seconds(); last > r.seconds {
+		r.seconds = last
+		r.used = r.usage().since(r.usedFrom)
+	}
 	switch {
 	case workerErr == nil, interrupted && errors.Is(workerErr, context.Canceled):
 		return nil

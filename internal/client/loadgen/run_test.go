@@ -3,12 +3,14 @@ package loadgen
 import (
 	"context"
 	"errors"
+	"os"
 	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 )
 
 func noUsage() usage { return usage{} }
@@ -63,12 +65,32 @@ func TestFixedRateRunCountsLateReplies(t *testing.T) {
 		if got := r.meter.counts().requests; got < 198 || got > 200 {
 			t.Errorf("%d of 200 requests were counted", got)
 		}
+		if r.seconds != 2.5 {
+			t.Errorf("the measurement took %v s, but the last response arrived after 2.5 s", r.seconds)
+		}
 		h := r.meter.latency()
 		p50, p90 := units(h.ValueAtQuantile(50)), units(h.ValueAtQuantile(90))
 		if p50 > 520*time.Millisecond || p90 < time.Second {
 			t.Errorf("p50 %v, p90 %v: the latencies do not reflect the pause", p50, p90)
 		}
 	})
+}
+
+func TestSleepEndsWhenTheRunHasStopped(t *testing.T) {
+	r := newRun(Window{}, 0, openLoop, noUsage)
+	p := must.Get(newPacer())(t)
+	defer p.close()
+	r.end(true)
+	must.OK(t, r.sleep(p, time.Hour))
+}
+
+func TestUsageIsUnknownIfABrokerHasExited(t *testing.T) {
+	c := &Cluster{pids: []int{os.Getpid(), 1 << 30}}
+	r := newRun(Window{}, 0, closedLoop, c.usage)
+	must.OK(t, r.execute(t.Context(), nil))
+	if result := c.result(ScenarioProduce, r, nil, nil); result.Broker != nil || !result.IsUsageUnknown {
+		t.Errorf("got %+v", result.Broker)
+	}
 }
 
 func units(n int64) time.Duration { return time.Duration(n) * latencyUnit }

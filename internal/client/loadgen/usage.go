@@ -6,12 +6,14 @@ type usage struct {
 	cpu, own float64
 	// rss is the resident memory of the brokers, in bytes.
 	rss int64
+	// isPartial is true if the usage of a broker could not be read, for example because its process has exited.
+	isPartial bool
 }
 
 // since returns the CPU time that was used between an earlier sample and u. The resident memory in the result is that
 // of u.
 func (u usage) since(from usage) usage {
-	return usage{cpu: u.cpu - from.cpu, own: u.own - from.own, rss: u.rss}
+	return usage{cpu: u.cpu - from.cpu, own: u.own - from.own, rss: u.rss, isPartial: u.isPartial || from.isPartial}
 }
 
 // usage returns the current resource usage of the brokers and of this process.
@@ -19,9 +21,7 @@ func (c *Cluster) usage() usage {
 	u := usage{own: ownCPUSeconds()}
 	for _, pid := range c.pids {
 		p, err := ReadProcess(pid)
-		if err != nil {
-			continue // Skip a broker process that has exited. The benchmark will fail with a connection error anyway.
-		}
+		u.isPartial = u.isPartial || err != nil
 		u.cpu += p.CPUSeconds
 		u.rss += p.RSS
 	}
