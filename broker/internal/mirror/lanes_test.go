@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/bubble"
 )
@@ -102,6 +104,20 @@ func TestLinkCopiesEachRecordOnceWhileItsLanesChange(t *testing.T) {
 				expect(t, "end and error", []any{p.End, p.Error}, []any{step + 2, ""})
 			}
 		}
+	})
+}
+
+func TestLanesChangeWithoutALookup(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		c.setLanes(4)
+		for i := range 8 {
+			c.addPair(fmt.Sprint("t", i), "", "a")
+		}
+		c.copyFor(1)
+		c.source.mute(kmsg.Metadata)
+		c.setLanes(1)
+		c.copyFor(0)
+		expect(t, "workers", len(c.east.workers), 1)
 	})
 }
 
