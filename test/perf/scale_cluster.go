@@ -75,7 +75,7 @@ func (i *installation) newLargeCluster(ctx context.Context, brokers int) (*large
 			"metadata.log.segment.bytes": fmt.Sprint(16 << 20),
 		}
 		if isCrowded {
-			maps.Copy(properties, crowdedTimeouts)
+			maps.Copy(properties, crowdedSettings)
 		}
 		nodes := &c.brokers
 		switch {

@@ -9,12 +9,14 @@ import (
 // crowded: when all brokers have work, each thread waits for seconds, and every timeout would count as a failure.
 const maxBrokersPerCPU = 20
 
-// crowdedTimeouts are the timeouts of a crowded cluster. They do not delay the detection of a killed process.
-var crowdedTimeouts = map[string]string{
+// crowdedSettings keep the brokers of a crowded cluster from counting as failed or sick while they wait for a CPU. They
+// do not delay the detection of a killed process.
+var crowdedSettings = map[string]string{
 	"broker.session.timeout.ms":              "120000",
 	"controller.quorum.election.timeout.ms":  "10000",
 	"controller.quorum.request.timeout.ms":   "60000",
 	"initial.broker.registration.timeout.ms": "900000",
+	"moldau.demotion.auto.enable":            "false",
 	"replica.lag.time.max.ms":                "600000",
 	"replica.socket.timeout.ms":              "300000",
 }
