@@ -184,23 +184,33 @@ func runSteps(ctx context.Context, steps ...step) error {
 	return nil
 }
 
-// measureIdle returns a step that reports the CPU usage of all nodes during the given time.
+// measureIdle returns a step that reports the CPU usage of all nodes during the given time. It first waits until they
+// use less than one core, because the nodes write a snapshot of the metadata after the creation of many partitions.
 func (c *largeCluster) measureIdle(cost string, duration time.Duration, report reporter) step {
-	return func(ctx context.Context) error {
-		if err := pause.For(ctx, scaleSettle); err != nil {
+	return func(ctx context.Context) (err error) {
+		for cores := 1.0; cores >= 1 && err == nil; {
+			cores, err = c.coresDuring(ctx, scaleSettle)
+		}
+		if err != nil {
 			return err
 		}
-		before, err := c.usage()
-		began := time.Now()
-		if err = errors.Join(err, pause.For(ctx, duration)); err != nil {
-			return err
-		}
-		after, err := c.usage()
+		cores, err := c.coresDuring(ctx, duration)
 		if err == nil {
-			report(cost, 100*(after.CPUSeconds-before.CPUSeconds)/time.Since(began).Seconds())
+			report(cost, 100*cores)
 		}
 		return err
 	}
+}
+
+// coresDuring waits for a duration, and returns the number of cores that all nodes have used meanwhile.
+func (c *largeCluster) coresDuring(ctx context.Context, duration time.Duration) (float64, error) {
+	before, err := c.usage()
+	began := time.Now()
+	if err = errors.Join(err, pause.For(ctx, duration)); err != nil {
+		return 0, err
+	}
+	after, err := c.usage()
+	return (after.CPUSeconds - before.CPUSeconds) / time.Since(began).Seconds(), err
 }
 
 // measureMemory returns a step that reports the private memory of all nodes.

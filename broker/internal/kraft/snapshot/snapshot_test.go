@@ -216,10 +216,39 @@ func TestSnapshotsBecomeRarerAsTheyGrow(t *testing.T) {
 		}
 		s.files[0].size = c.previous
 		s.RecordCommit(newest.Header, newest.Image, c.want-1)
+		s.burstEnd = time.Time{}
+		s.RecordCommit(newest.Header, newest.Image, 0)
 		early := s.due != nil
 		s.RecordCommit(newest.Header, newest.Image, 1)
 		if early || s.due == nil {
 			t.Errorf("%+v: the snapshot is not due after exactly the wanted bytes", c)
+		}
+	}
+}
+
+func TestSnapshotWaitsForTheEndOfABurst(t *testing.T) {
+	for name, c := range map[string]struct {
+		configured, burst int64
+		pause             time.Duration
+		isDue             bool
+	}{
+		"during a burst":          {0, defaultBytes, burstPause - 1, false},
+		"after a burst":           {0, defaultBytes, burstPause, true},
+		"during a very large one": {0, maxBurstFactor * defaultBytes, 0, true},
+		"with an explicit limit":  {defaultBytes, defaultBytes, 0, true},
+	} {
+		o, now := options(newTestFS(t)), time.Unix(1e9, 0)
+		o.Bytes = c.configured
+		o.Now = func() time.Time { return now }
+		s, newest, err := Open(o, keepLog)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.RecordCommit(newest.Header, newest.Image, c.burst)
+		now = now.Add(c.pause)
+		s.RecordCommit(newest.Header, newest.Image, 1)
+		if isDue := s.due != nil; isDue != c.isDue {
+			t.Errorf("%s: the snapshot is due: %t", name, isDue)
 		}
 	}
 }

@@ -23,6 +23,11 @@ const (
 	checkInterval = time.Hour
 	// defaultBytes is the default of metadata.log.max.record.bytes.between.snapshots.
 	defaultBytes = 20 << 20
+	// A commit of burstBytes is part of a burst of changes, which ends after burstPause without such a commit. A burst
+	// postpones a snapshot until maxBurstFactor times the usual number of bytes have been committed.
+	burstBytes     = 64 << 10
+	burstPause     = 5 * time.Second
+	maxBurstFactor = 4
 )
 
 // Options configures where snapshots are stored, when they are written, and how long they are kept.
@@ -67,6 +72,8 @@ type Store struct {
 	since  time.Time        // When the newest snapshot was written, loaded or installed.
 	size   int64            // Bytes committed since the newest snapshot.
 	due    *pendingSnapshot // The snapshot that is waiting to be written, if any.
+	// burstEnd is the time at which the current or the last burst ends.
+	burstEnd time.Time
 }
 
 type snapshotFile struct {
@@ -162,7 +169,10 @@ func (s *Store) RecordCommit(h Header, image *metadata.Image, size int64) {
 	s.size += size
 	now := s.o.Now()
 	byTime := s.o.Interval > 0 && now.Sub(s.since) >= s.o.Interval
-	if s.due != nil || image.InTransaction() {
+	if size >= burstBytes {
+		s.burstEnd = now.Add(burstPause)
+	}
+	if s.due != nil || image.InTransaction() || s.isPostponedLocked(now) {
 		return
 	}
 	if s.size < s.bytesBetweenLocked() && !byTime {
@@ -173,6 +183,15 @@ func (s *Store) RecordCommit(h Header, image *metadata.Image, size int64) {
 	s.since = now
 	s.o.Logger.Info("Creating a metadata snapshot", "snapshot", h.Name(), "byTime", byTime)
 	s.notify()
+}
+
+// isPostponedLocked reports whether a snapshot must wait for the end of a burst of changes.
+//
+// Differs from Kafka: unless metadata.log.max.record.bytes.between.snapshots is set explicitly, a metadata snapshot
+// waits for the end of a burst of changes, such as a large failover. In Kafka, all nodes may write a snapshot in the
+// middle of it, which slows the failover down.
+func (s *Store) isPostponedLocked(now time.Time) bool {
+	return s.o.Bytes == 0 && now.Before(s.burstEnd) && s.size < maxBurstFactor*s.bytesBetweenLocked()
 }
 
 // bytesBetweenLocked returns the size of the committed records after which the next snapshot is due.
