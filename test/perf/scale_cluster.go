@@ -35,7 +35,7 @@ const (
 	// scaleRecords is the number of records that are written to the last topic after each step.
 	scaleRecords = 2000
 	// scaleTimeout limits each step. All nodes share the CPUs of one machine, so a step can take minutes.
-	scaleTimeout = 30 * time.Minute
+	scaleTimeout = 90 * time.Minute
 )
 
 // largeCluster is a cluster of Moldau processes on this machine.
