@@ -100,7 +100,7 @@ func TestTargetIsMetOnlyByWholeInterval(t *testing.T) {
 		low, middle, high float64
 		want              string
 	}{
-		{4.1, 4.5, 5, ""}, {3.9, 4.5, 5, "4× (unclear)"}, {3, 3.5, 3.9, "**4×**"},
+		{4.1, 4.5, 5, ""}, {3.9, 4.5, 5, "4× better (unclear)"}, {3, 3.5, 3.9, "**4× better**"},
 	} {
 		m := 1 / test.middle
 		o := onlyMeasured(outcomes(allRows(), newTurns("tier-1", kafka, 1/test.low, m, m, m, m, 1/test.high)))[0]

@@ -37,10 +37,10 @@ func TestRowShowsOnlyAMissedTarget(t *testing.T) {
 	}{
 		{"tier-1", []float64{1, 9, 1}, []float64{4, 5, 6}, ""},
 		{"tier-1", []float64{1}, []float64{4}, ""},
-		{"tier-1", []float64{2}, []float64{4}, "**4×**"},
+		{"tier-1", []float64{2}, []float64{4}, "**4× better**"},
 		{"flush", []float64{800}, []float64{100}, ""},
-		{"flush", []float64{100}, []float64{100}, "**8×**"},
-		{"flush", []float64{100}, nil, "8× (unclear)"},
+		{"flush", []float64{100}, []float64{100}, "**8× better**"},
+		{"flush", []float64{100}, nil, "8× better (unclear)"},
 		{"start", []float64{100}, []float64{3000}, ""},
 		{"start", []float64{250}, nil, "**≤ 100**"},
 		{"fetch-8", []float64{9}, []float64{1}, ""},
