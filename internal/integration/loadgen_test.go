@@ -424,7 +424,8 @@ func TestProductionFailsAtOnceWithoutPermissions(t *testing.T) {
 		b.Inject(moldautest.Fault{Error: test.code}, api)
 		o := smallProduction()
 		o.Window = loadgen.Window{Duration: time.Millisecond}
-		if _, err := c.Production(t.Context(), o); !errors.Is(err, test.want) || errors.Is(err, context.DeadlineExceeded) {
+		_, err := c.Production(t.Context(), o)
+		if !errors.Is(err, test.want) || errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("%s: got %v", api, err)
 		}
 	}

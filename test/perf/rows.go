@@ -166,7 +166,7 @@ var sections = []struct {
 		{groupKeys, "keys-first", "Key search over HTTP in 10 million records (1 GiB)", "s", atMost(3)},
 		{groupCompaction, "compaction-cpu", "Compaction of 10 million keys, each written twice", "s/GB", speedup(1.5)},
 		{groupTier, "tier-1", "Fetch remote records from a warm cache", "s/GB", speedup(4)},
-		{groupTierCold, "tier-cold", "Consume one partition from S3 (50 ms and 50 MB/s per request)", "MB/s", atLeast(200)},
+		{groupTierCold, "tier-cold", "One partition from S3 (50 ms and 50 MB/s per request)", "MB/s", atLeast(200)},
 		{groupTables, "tables-convert", "Iceberg: Avro converted to Parquet, per CPU-second", "MB/s", atLeast(40)},
 		{groupTables, "tables-visible-max", "100 active tables: longest time until visible", "s", atMost(60)},
 		{groupTables, "tables-rss-peak", "100 active tables: additional peak memory", "MiB", atMost(256)},

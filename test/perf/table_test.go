@@ -55,7 +55,8 @@ func TestRowShowsOnlyAMissedTarget(t *testing.T) {
 func TestTableShowsTimedOutMeasurementAsLowerBound(t *testing.T) {
 	r := newResults("2026-01-01T00:00:00Z", "partitions-killed", []float64{3}, []float64{300})
 	r.Measurements[1].AtLeast = true
-	if text := formatResults(outcomes(allRows(), []*runResults{r}), "Rival"); !strings.Contains(text, "| 3 | more than 300 |") {
+	text := formatResults(outcomes(allRows(), []*runResults{r}), "Rival")
+	if !strings.Contains(text, "| 3 | more than 300 |") {
 		t.Error(text)
 	}
 }

@@ -21,7 +21,8 @@ type Window struct {
 	// Bytes ends the measurement after this many bytes have been produced or fetched. Zero means no such limit.
 	Bytes int64 `json:"bytes,omitempty"`
 	// MaxBytes limits the total number of bytes that a run produces, including the warm-up. Zero means half of the
-	// brokers' free disk space, up to 64 GiB. If that is unknown and Bytes is zero, the run returns ErrUnknownFreeSpace.
+	// brokers' free disk space, up to 64 GiB. If that is unknown and Bytes is zero, the run returns
+	// ErrUnknownFreeSpace.
 	MaxBytes int64 `json:"maxBytes,omitempty"`
 	// Progress, if not nil, is called about once per second during the run.
 	Progress func(Progress) `json:"-"`
