@@ -58,10 +58,7 @@ type scaleCost struct{ name, title, unit string }
 // scaleCosts lists the measurements of measureLargeCluster in their order.
 var scaleCosts = []scaleCost{
 	{"form", "Form the cluster", "s"},
-	{"empty-cpu", "Idle CPU without topics", "% of a core"},
-	{"empty-memory", "Private memory without topics", "MiB"},
 	{"create", "Create the partitions", "s"},
-	{"busy-memory", "Private memory after the creation", "MiB"},
 	{"idle-cpu", "Idle CPU", "% of a core"},
 	{"idle-memory", "Private memory when idle", "MiB"},
 	{"metrics", "Scrape the metrics of a broker", "s"},
@@ -120,11 +117,8 @@ func (s *suite) measureLargeCluster(ctx context.Context, brokers, partitions int
 	idle, topics := s.options.scale.idle, (partitions+scalePartitions-1)/scalePartitions
 	return runSteps(ctx,
 		report.timed("form", c.start),
-		c.measureIdle("empty-cpu", idle/6, report), // The heaps are small, and there are no fetches.
-		c.measureMemory("empty-memory", report),
 		report.timed("create", c.createTopics(topics), c.awaitLogs(topics), c.awaitHealthy),
 		c.write,
-		c.measureMemory("busy-memory", report),
 		c.measureIdle("idle-cpu", idle, report),
 		c.measureMemory("idle-memory", report),
 		tool("metrics", c.get("/metrics")),

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -14,6 +13,7 @@ import (
 	"moldau.dev/moldau/broker/internal/kraft/quorum"
 	"moldau.dev/moldau/broker/internal/network/peer"
 	"moldau.dev/moldau/broker/internal/quota"
+	"moldau.dev/moldau/internal/base/locked"
 	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/kafka"
 	"moldau.dev/moldau/internal/kafka/config"
@@ -36,8 +36,8 @@ type Local struct {
 	// It must be set before the first request.
 	DescribeVoters func(context.Context) ([]quorum.Voter, error)
 
-	// unreachable has the peer.Process of each call of FenceIfDisconnected whose operation is queued.
-	unreachable sync.Map
+	// unreachable has the broker of each call of FenceIfDisconnected whose operation is queued.
+	unreachable locked.Map[peer.Process, struct{}]
 }
 
 var _ Controller = (*Local)(nil)
@@ -257,7 +257,7 @@ func (l *Local) FenceIfDisconnected(ctx context.Context, p peer.Process, inbound
 			return err
 		}
 	}
-	l.unreachable.Store(p, nil)
+	l.unreachable.Store(p, struct{}{})
 	defer l.unreachable.Delete(p)
 	_, err := l.quorum.Do(ctx, 0, func(c *controller.Core, _ time.Time) controller.Result {
 		if inbound.IsConnected(p.Node) {
@@ -266,8 +266,8 @@ func (l *Local) FenceIfDisconnected(ctx context.Context, p peer.Process, inbound
 			return controller.Result{}
 		}
 		var others []controller.Incarnation
-		for key := range l.unreachable.Range {
-			if other := key.(peer.Process); !inbound.IsConnected(other.Node) {
+		for _, other := range l.unreachable.Keys() {
+			if !inbound.IsConnected(other.Node) {
 				others = append(others, controller.Incarnation{ID: other.Node, Epoch: other.BrokerEpoch})
 			}
 		}

@@ -188,8 +188,7 @@ func (s *Store) RecordCommit(h Header, image *metadata.Image, size int64) {
 // isPostponedLocked reports whether a snapshot must wait for the end of a burst of changes.
 //
 // Differs from Kafka: unless metadata.log.max.record.bytes.between.snapshots is set explicitly, a metadata snapshot
-// waits for the end of a burst of changes, such as a large failover. In Kafka, all nodes may write a snapshot in the
-// middle of it, which slows the failover down.
+// waits for the end of a burst of changes, so that it does not slow down a large failover.
 func (s *Store) isPostponedLocked(now time.Time) bool {
 	return s.o.Bytes == 0 && now.Before(s.burstEnd) && s.size < maxBurstFactor*s.bytesBetweenLocked()
 }
