@@ -55,7 +55,7 @@ func (o *scaleOptions) addFlags(flags *flag.FlagSet) {
 // A scaleCost is one of the measurements of a large cluster.
 type scaleCost struct{ name, title, unit string }
 
-// scaleCosts lists the measurements of measureLargeCluster in their order.
+// scaleCosts lists the measurements of measureLargeCluster in the order of the page.
 var scaleCosts = []scaleCost{
 	{"form", "Form the cluster", "s"},
 	{"create", "Create the partitions", "s"},
@@ -124,10 +124,11 @@ func (s *suite) measureLargeCluster(ctx context.Context, brokers, partitions int
 		tool("metrics", c.get("/metrics")),
 		tool("health", c.command("cluster", "health")),
 		tool("doctor", c.doctor()),
-		tool("console", c.get("/api/v1/overview")),
 		report.timed("rack", kill(c.rack()), report.timed("rack-write", c.write), c.start),
 		c.checkRecords,
 		report.timed("outage", kill(c.nodes()), c.start), c.write, c.checkRecords,
+		// The console comes last, because it enlarges the heap of its broker, which then recovers more slowly.
+		tool("console", c.get("/api/v1/overview")),
 	)
 }
 

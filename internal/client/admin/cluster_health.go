@@ -136,7 +136,7 @@ func (h *ClusterHealth) Err() error {
 	} else if awaited := h.awaitedBrokers(); len(awaited) > 0 {
 		hint = fmt.Sprintf(awaitedHint, joinIDs(awaited))
 	} else if slices.ContainsFunc(h.unhealthy, func(p UnhealthyPartition) bool { return p.isRecovering }) {
-		hint = "a partition that has lost its replicas waits for its records from the object store; " +
+		hint = "a new leader is still recovering its partition; if it waits for records from the object store, " +
 			"'moldau store status' shows why"
 	} else if len(h.FullLogDirs) > 0 {
 		hint = "a broker with a full disk still serves reads, and accepts writes again as soon as there is space: " +
