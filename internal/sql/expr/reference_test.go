@@ -41,7 +41,7 @@ This page lists the operators and the functions of ´moldau sql´. In the shell,
 | ´IS NULL´, ´IS TRUE´, ´IS FALSE´, ´IS DISTINCT FROM´ | Tests that are never NULL. ´IS NOT´ negates them. |
 | ´AND´ ´OR´ ´NOT´ | Three-valued logic. |
 | ´LIKE´, ´ILIKE´ | ´%´ matches any text, and ´_´ one character. ´ILIKE´ ignores case. |
-| ´LIKE p ESCAPE 'c'´ | Sets the escape character. Only queries that end have a default, which is a backslash. |
+| ´LIKE p ESCAPE 'c'´ | Sets the escape character. Only the PostgreSQL protocol has a default, which is a backslash. |
 | ´~´ ´!~´ ´~*´ ´!~*´ | A regular expression matches a part of the string. ´!´ negates, and ´*´ ignores case. |
 | ´~~´ | The same as ´LIKE´. |
 | ´CASE´ | The result of the first matching ´WHEN´, or of ´ELSE´. |
