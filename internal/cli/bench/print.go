@@ -36,8 +36,13 @@ func (s *session) writeResult(r *loadgen.Result) error {
 	if err := facts.Write(); err != nil {
 		return err
 	}
-	for _, note := range notes(r) {
-		s.env.Notef("%s", note)
+	mode := "at maximum speed, so the latencies are those of a saturated cluster; see --rate"
+	if r.Latency != nil && r.Latency.Corrected {
+		mode = "at a fixed rate; latencies count from when a record or request was due"
+	}
+	s.env.Notef("%s on %s, %.1f s: %s.", r.Scenario, strings.Join(r.Cluster.Bootstrap, ","), r.Seconds, mode)
+	for _, warning := range warnings(r) {
+		s.env.Notef("%s", warning)
 	}
 	return nil
 }
@@ -45,19 +50,12 @@ func (s *session) writeResult(r *loadgen.Result) error {
 // saturationThreshold is the CPU utilization above which the load generator itself may be the bottleneck.
 const saturationThreshold = 0.9
 
-// notes returns the remarks that are printed with a benchmark result, such as a warning that the cluster could not
-// sustain the requested rate.
-func notes(r *loadgen.Result) []string {
-	var notes []string
-	add := func(format string, args ...any) { notes = append(notes, fmt.Sprintf(format, args...)) }
+// warnings returns the reasons why a result may mislead, for example that the cluster could not sustain the rate.
+func warnings(r *loadgen.Result) (all []string) {
+	add := func(format string, args ...any) { all = append(all, fmt.Sprintf(format, args...)) }
 	if r.Records == 0 && r.Latency == nil {
 		return []string{"Nothing was measured, because the run ended too early: see --duration and --max-bytes."}
 	}
-	mode := "at maximum speed, so the latencies are those of a saturated cluster; see --rate"
-	if r.Latency != nil && r.Latency.Corrected {
-		mode = "at a fixed rate; latencies count from when a record or request was due"
-	}
-	add("%s on %s, %.1f s: %s.", r.Scenario, strings.Join(r.Cluster.Bootstrap, ","), r.Seconds, mode)
 	if r.Ended == loadgen.EndedByLimit {
 		add("The run stopped early at the byte limit: see --max-bytes.")
 	}
@@ -76,7 +74,7 @@ func notes(r *loadgen.Result) []string {
 	if r.Load.CPUSeconds > saturationThreshold*available && available > 0 {
 		add("The load generator used all its CPUs and may have been the bottleneck.")
 	}
-	return notes
+	return all
 }
 
 // writeComparison prints the results of two clusters side by side.
@@ -91,14 +89,22 @@ func (s *session) writeComparison(a, b *loadgen.Cluster, c *loadgen.Comparison) 
 	}
 	s.env.Notef("A is %s, B is %s; medians of %s on each, alternating.",
 		clusterLabel(a), clusterLabel(b), human.Count(len(c.A), "round"))
+	for _, warning := range comparisonWarnings(c) {
+		s.env.Notef("%s", warning)
+	}
+	return nil
+}
+
+// comparisonWarnings returns the warnings of all runs of a comparison.
+func comparisonWarnings(c *loadgen.Comparison) (all []string) {
 	for i, results := range [][]*loadgen.Result{c.A, c.B} {
 		for round, r := range results {
-			for _, warning := range notes(r)[1:] {
-				s.env.Notef("%c, round %d: %s", 'A'+i, round+1, warning)
+			for _, warning := range warnings(r) {
+				all = append(all, fmt.Sprintf("%c, round %d: %s", 'A'+i, round+1, warning))
 			}
 		}
 	}
-	return nil
+	return all
 }
 
 // checkDelivery returns an error if the consumers of a run have not received all records.

@@ -59,19 +59,21 @@ func TestBenchmarkOutputWarnsAboutUnreliableResults(t *testing.T) {
 			r.BehindSeconds = 5
 			r.Load.Late = &loadgen.Latency{Max: 4900}
 		}, "load generator's machine could not"},
+		{"no measurement", func(r *loadgen.Result) { r.Latency = nil }, "Nothing was measured"},
 		{"an exited broker", func(r *loadgen.Result) { r.IsUsageUnknown = true }, "CPU time is unknown"},
 		{"load", func(r *loadgen.Result) { r.Load.CPUSeconds = 19 }, "all its CPUs"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			all := notes(result(test.change))
+			c := &loadgen.Comparison{B: []*loadgen.Result{result(test.change)}}
+			all := comparisonWarnings(c)
 			if test.want == "" {
-				if len(all) != 1 {
-					t.Errorf("notes %q", all)
+				if len(all) != 0 {
+					t.Errorf("warnings %q", all)
 				}
 				return
 			}
-			if len(all) != 2 || !strings.Contains(all[1], test.want) {
-				t.Errorf("notes %q, want one about %q", all, test.want)
+			if len(all) != 1 || !strings.HasPrefix(all[0], "B, round 1: ") || !strings.Contains(all[0], test.want) {
+				t.Errorf("warnings %q, want one about %q", all, test.want)
 			}
 		})
 	}

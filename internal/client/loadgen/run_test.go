@@ -168,6 +168,20 @@ func TestCanceledRunKeepsMeasurements(t *testing.T) {
 	})
 }
 
+func TestConsumersThatLagAtTheEndAreBehind(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		r := newRun(Window{Duration: time.Second}, 0, openLoop, noUsage)
+		err := r.execute(t.Context(), []func(context.Context) error{func(context.Context) error {
+			time.Sleep(4 * time.Second)
+			r.observeDelivery(r.meter.shard(0), time.Second/2, r.now())
+			return nil
+		}})
+		if behind := time.Duration(r.maxDelay.Load()); err != nil || behind != 3500*time.Millisecond {
+			t.Errorf("%v behind: %v", behind, err)
+		}
+	})
+}
+
 func TestRunFailsIfResponsesNeverArrive(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		r := newRun(Window{Duration: time.Second}, 0, closedLoop, noUsage)
