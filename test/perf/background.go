@@ -124,6 +124,7 @@ func (r *backgroundRun) compare(ctx context.Context, definition work, leaders ..
 		return err
 	}
 	defer p.close()
+	defer r.startProfiles(ctx, "background-"+r.name, leaders...)()
 	defer func() {
 		if w.isRunning() {
 			err = errors.Join(err, w.toggle())

@@ -70,6 +70,7 @@ func (s *suite) withRackCluster(
 			return err
 		}
 	}
+	defer s.startProfiles(ctx, groupDiskless, c.nodes...)()
 	return use(ctx, c)
 }
 

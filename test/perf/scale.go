@@ -119,8 +119,8 @@ func (s *suite) measureLargeCluster(ctx context.Context, brokers, partitions int
 		report.timed("form", c.start),
 		report.timed("create", c.createTopics(topics), c.awaitLogs(topics), c.awaitHealthy),
 		c.write,
-		c.measureIdle("idle-cpu", idle, report),
-		c.measureMemory("idle-memory", report),
+		c.measureIdle(idle, report),
+		c.measureMemory(report),
 		tool("metrics", c.get("/metrics")),
 		tool("health", c.command("cluster", "health")),
 		tool("doctor", c.doctor()),
@@ -181,7 +181,7 @@ func runSteps(ctx context.Context, steps ...step) error {
 
 // measureIdle returns a step that reports the CPU usage of all nodes during the given time. It first waits until they
 // use less than one core, because the nodes write a snapshot of the metadata after the creation of many partitions.
-func (c *largeCluster) measureIdle(cost string, duration time.Duration, report reporter) step {
+func (c *largeCluster) measureIdle(duration time.Duration, report reporter) step {
 	return func(ctx context.Context) (err error) {
 		for cores := 1.0; cores >= 1 && err == nil; {
 			cores, err = c.coresDuring(ctx, scaleSettle)
@@ -191,7 +191,7 @@ func (c *largeCluster) measureIdle(cost string, duration time.Duration, report r
 		}
 		cores, err := c.coresDuring(ctx, duration)
 		if err == nil {
-			report(cost, 100*cores)
+			report("idle-cpu", 100*cores)
 		}
 		return err
 	}
@@ -209,11 +209,11 @@ func (c *largeCluster) coresDuring(ctx context.Context, duration time.Duration) 
 }
 
 // measureMemory returns a step that reports the private memory of all nodes.
-func (c *largeCluster) measureMemory(cost string, report reporter) step {
+func (c *largeCluster) measureMemory(report reporter) step {
 	return func(context.Context) error {
 		used, err := c.usage()
 		if err == nil {
-			report(cost, used.Private)
+			report("idle-memory", used.Private)
 		}
 		return err
 	}

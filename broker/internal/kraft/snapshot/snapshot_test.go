@@ -208,15 +208,16 @@ func TestSnapshotsBecomeRarerAsTheyGrow(t *testing.T) {
 		{0, 3 * defaultBytes, 3 * defaultBytes},
 		{defaultBytes, 3 * defaultBytes, defaultBytes},
 	} {
-		o := options(newTestFS(t))
+		o, now := options(newTestFS(t)), time.Unix(1e9, 0)
 		o.Bytes = c.configured
+		o.Now = func() time.Time { return now }
 		s, newest, err := Open(o, keepLog)
 		if err != nil {
 			t.Fatal(err)
 		}
 		s.files[0].size = c.previous
 		s.RecordCommit(newest.Header, newest.Image, c.want-1)
-		s.burstEnd = time.Time{}
+		now = now.Add(burstPause)
 		s.RecordCommit(newest.Header, newest.Image, 0)
 		early := s.due != nil
 		s.RecordCommit(newest.Header, newest.Image, 1)
