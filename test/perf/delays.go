@@ -64,19 +64,12 @@ func (s *suite) measureDeliveries(ctx context.Context, values metrics) (err erro
 	if err := errors.Join(err, producing.Wait()); err != nil {
 		return err
 	}
-	values["lateness"], values["lateness-p50"] = percentile99(latenessMs), median(latenessMs)
-
-	burst, due := s.shrunk(1_000_000), time.Now().Add(s.shrunkTime(time.Minute))
-	if err := q.schedule(ctx, burst, func(int64) time.Time { return due }); err != nil {
-		return err
-	}
-	_, err = q.receive(ctx, burst)
-	values["burst"] = time.Since(due).Seconds()
-	return err
+	values["lateness"] = percentile99(latenessMs)
+	return nil
 }
 
 // measureWaiting uses one node, whose records are due at random times within 90 days. The memory is the peak while they
-// arrive. The node is killed as soon as it has indexed them.
+// arrive.
 func (s *suite) measureWaiting(ctx context.Context, values metrics) (err error) {
 	b, err := s.installation.newBroker(ctx, moldau, nil)
 	if err != nil {
@@ -97,19 +90,8 @@ func (s *suite) measureWaiting(ctx context.Context, values metrics) (err error) 
 	if err = cmp.Or(err, q.awaitIndex(ctx)); err != nil {
 		return err
 	}
-	values["indexed-per-second"] = float64(count) / time.Since(began).Seconds()
 	peak, err := peakResidentMiB(b.pid())
 	values["memory"] = peak - float64(idle.RSS)/(1<<20)
-
-	const probes = 100 // They reach every partition, and become due while the node is down.
-	due := time.Now().Add(time.Second)
-	err = errors.Join(err, q.schedule(ctx, probes, func(int64) time.Time { return due }), b.kill(),
-		pause.For(ctx, time.Until(due)))
-	began = time.Now()
-	if err = cmp.Or(err, b.start(anyCPU)); err == nil {
-		_, err = q.receive(ctx, probes)
-	}
-	values["restart"] = time.Since(began).Seconds()
 	return err
 }
 

@@ -26,7 +26,7 @@ type disklessOptions struct {
 }
 
 func (o *disklessOptions) addFlags(flags *flag.FlagSet) {
-	addSelectionFlag(flags, groupDiskless, &o.selected, []string{"quiet", "load", "low-cost", "partitions"})
+	addSelectionFlag(flags, groupDiskless, &o.selected, []string{"load", "low-cost"})
 	flags.DurationVar(&o.interval, "diskless-interval", 0, "the upload interval, instead of the brokers' default")
 	flags.DurationVar(&o.linger, "diskless-linger", 25*time.Millisecond, "the linger of producers to diskless topics")
 }
@@ -41,14 +41,10 @@ func (s *suite) measureDiskless(ctx context.Context) (err error) {
 	for _, name := range o.selected {
 		s.logf("diskless: %s", name)
 		switch name {
-		case "quiet":
-			err = errors.Join(err, s.withRackCluster(ctx, o.interval, s.measureQuietTopic))
 		case "load":
 			err = errors.Join(err, s.measureRackLoads(ctx, groupDiskless, o.interval, o.linger))
 		case "low-cost":
 			err = errors.Join(err, s.measureRackLoads(ctx, "diskless-low-cost", lowCostInterval, lowCostInterval/4))
-		case "partitions":
-			err = errors.Join(err, s.withRackCluster(ctx, o.interval, s.measureUploadRates))
 		}
 	}
 	return err
@@ -59,28 +55,6 @@ func (s *suite) recordWithPrefix(prefix, kind string, round int, values metrics)
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		s.record(measurement{Metric: prefix + "-" + name, Broker: kind, Round: round, Value: values[name]})
 	}
-}
-
-// measureQuietTopic compares the latency of single records with the duration of their uploads.
-func (s *suite) measureQuietTopic(ctx context.Context, c *rackCluster) error {
-	l := rackLoad{topic: "quiet", interval: time.Second / clusterSize, duration: max(s.options.duration, time.Second)}
-	if err := c.createTopic(ctx, l.topic, 1, true); err != nil {
-		return err
-	}
-	for round := range s.options.rounds {
-		latenciesMs, err := c.produce(ctx, l)
-		if err != nil {
-			return err
-		}
-		requests := c.store.takeRequests()
-		if requests.objects == 0 {
-			return errNoObjects
-		}
-		latency, upload := median(latenciesMs), median(requests.uploadsMs)
-		s.recordWithPrefix(groupDiskless, moldau, round,
-			metrics{"quiet": latency / upload, "quiet-p50": latency, "quiet-upload-p50": upload})
-	}
-	return nil
 }
 
 // measureRackLoads measures the latency, the traffic and the cost of both kinds of topic at 20 MB/s.
@@ -146,37 +120,4 @@ func (c *rackCluster) measureLoad(ctx context.Context, l rackLoad, diskless bool
 		values[name+"-per-gb"] = float64(count) / size * 1e9
 	}
 	return values, nil
-}
-
-// measureUploadRates compares the writes to the store while the same load goes to 10 and to 1,000 partitions.
-func (s *suite) measureUploadRates(ctx context.Context, c *rackCluster) error {
-	if err := errors.Join(c.createTopic(ctx, "10", 10, true), c.createTopic(ctx, "1000", 1000, true)); err != nil {
-		return err
-	}
-	for round := warmUpTurn; round < s.options.rounds; round++ { // The warm-up creates the files of all partitions.
-		values := metrics{}
-		for _, topic := range roundOrder(round, []string{"10", "1000"}) {
-			l := rackLoad{
-				topic: topic, interval: rackRecordSize * time.Second / 2e6, duration: s.options.duration / 2,
-				linger: s.options.diskless.linger, roundRobin: true,
-			}
-			c.store.takeRequests()
-			latenciesMs, err := c.produce(ctx, l)
-			if err != nil {
-				return err
-			}
-			requests := c.store.takeRequests()
-			if requests.objects == 0 {
-				return errNoObjects
-			}
-			// Divide by the scheduled time, so that falling behind does not lower the rate.
-			values["uploads-"+topic] = float64(requests.writes()) / (rackLoadWarmup + l.duration).Seconds()
-			values["uploads-"+topic+"-produce-p50"] = median(latenciesMs)
-		}
-		if round != warmUpTurn {
-			values["partitions"] = values["uploads-1000"] / values["uploads-10"]
-			s.recordWithPrefix(groupDiskless, moldau, round, values)
-		}
-	}
-	return nil
 }

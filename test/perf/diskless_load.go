@@ -29,8 +29,6 @@ type rackLoad struct {
 	// duration excludes rackLoadWarmup.
 	duration time.Duration
 	linger   time.Duration
-	// roundRobin sends each record to the next partition. Otherwise the client's default partitioner applies.
-	roundRobin bool
 }
 
 // records returns the number of records, including those of the warm-up.
@@ -40,9 +38,6 @@ func (l rackLoad) records() int { return int((rackLoadWarmup + l.duration) / l.i
 func (c *rackCluster) produce(ctx context.Context, l rackLoad) ([]float64, error) {
 	options := []kgo.Opt{
 		kgo.ProducerLinger(l.linger), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.MaxBufferedRecords(64_000),
-	}
-	if l.roundRobin {
-		options = append(options, kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
 	}
 	var clients []*kgo.Client
 	for rack := range clusterSize {

@@ -26,8 +26,9 @@ func (o *sqlOptions) addFlags(flags *flag.FlagSet) {
 
 func sqlBenchmarks() map[string]func(*sqlRun, context.Context) error {
 	return map[string]func(*sqlRun, context.Context) error{
-		"idle": (*sqlRun).measureIdleQueries, "pull": (*sqlRun).measurePullQueries,
-		"throughput": (*sqlRun).measureThroughput, "distinct": (*sqlRun).measureDistinct,
+		"idle":     (*sqlRun).measureIdleQueries,
+		"pull":     (*sqlRun).measurePullQueries,
+		"distinct": (*sqlRun).measureDistinct,
 	}
 }
 
@@ -85,7 +86,7 @@ func (r *sqlRun) createInput(ctx context.Context, records, keys int) error {
 	return err
 }
 
-// minSQLAmount is the condition of the benchmarks' query. The workload "totals" of streamsapp has the same topology.
+// minSQLAmount is the condition of the benchmarks' query.
 const minSQLAmount = 100
 
 // createQuery creates the table and the topic totalsN.
@@ -117,58 +118,26 @@ func (r *sqlRun) sqlPID(ctx context.Context) (int, error) {
 	return 0, errors.Join(err, errors.New("the node has no SQL process"))
 }
 
-// measureIdleQueries creates 200 queries one after another, lets them become idle, and restarts the node.
+// measureIdleQueries creates 200 queries one after another, and measures the memory once they are idle.
 func (r *sqlRun) measureIdleQueries(ctx context.Context) error {
-	queries := scaled(r.streamsRun, 200)
 	if err := r.createInput(ctx, 200, 100); err != nil {
 		return err
 	}
-	var startsMs []float64
-	for n := range queries {
-		began := time.Now()
+	for n := range scaled(r.streamsRun, 200) {
 		if err := r.createQuery(ctx, n); err != nil {
 			return err
 		}
 		if err := r.awaitRunning(ctx, n+1); err != nil {
 			return err
 		}
-		startsMs = append(startsMs, time.Since(began).Seconds()*1e3)
 	}
-	r.report("start", median(startsMs))
-	r.report("start-first", startsMs[0])
-	r.report("start-max", slices.Max(startsMs))
-	if err := r.measureIdleCost(ctx); err != nil {
-		return err
-	}
-	if err := r.node.stop(ctx); err != nil {
-		return err
-	}
-	began := time.Now()
-	if err := r.node.start(anyCPU); err != nil {
-		return err
-	}
-	if err := r.awaitRunning(ctx, queries); err != nil {
-		return err
-	}
-	r.report("restart", time.Since(began).Seconds())
-	return nil
-}
-
-func (r *sqlRun) measureIdleCost(ctx context.Context) error {
 	pid, err := r.sqlPID(ctx)
 	if err = errors.Join(err, pause.For(ctx, scaled(r.streamsRun, 20*time.Second))); err != nil {
 		return err
 	}
-	began := time.Now()
-	before, beforeErr := cpuSeconds(pid, r.node.pid())
-	for metric, pid := range map[string]int{"memory": pid, "memory-broker": r.node.pid()} {
-		peak, err := peakMiBDuring(ctx, []int{pid}, func() error { return pause.For(ctx, r.options.duration) })
-		if err != nil {
-			return err
-		}
-		r.report(metric, peak)
+	peak, err := peakMiBDuring(ctx, []int{pid}, func() error { return pause.For(ctx, r.options.duration) })
+	if err == nil {
+		r.report("memory", peak)
 	}
-	after, err := cpuSeconds(pid, r.node.pid())
-	r.report("idle-cores", (after-before)/time.Since(began).Seconds())
-	return errors.Join(beforeErr, err)
+	return err
 }

@@ -29,7 +29,7 @@ func (r *sqlRun) measurePullQueries(ctx context.Context) (err error) {
 	if err := r.createInput(ctx, thousands*1000, thousands*1000); err != nil {
 		return err
 	}
-	if _, _, err := r.runQuery(ctx, &streamsBacklog{records: thousands * 1000}); err != nil {
+	if err := r.runQuery(ctx, thousands*1000); err != nil {
 		return err
 	}
 	// With a GOMAXPROCS of 1, the requests would wait for the thread that sleeps until the next one is due.
@@ -48,6 +48,23 @@ func (r *sqlRun) measurePullQueries(ctx context.Context) (err error) {
 		return err
 	}
 	return errors.Join(r.measureLookups(ctx, thousands), r.measureEmptyRequests(ctx))
+}
+
+// runQuery creates the node's only query, and waits until it has processed so many records.
+func (r *sqlRun) runQuery(ctx context.Context, records int) error {
+	err := r.createQuery(ctx, 0)
+	if err == nil {
+		err = r.awaitRunning(ctx, 1)
+	}
+	if err != nil {
+		return err
+	}
+	groups, err := r.node.admin.ListGroups(ctx, "Stable")
+	if err != nil || len(groups) != 1 {
+		return errors.Join(err, fmt.Errorf("expected one stable group, but found %v", groups.Groups()))
+	}
+	query := &streamsApp{broker: r.node.broker, run: r.streamsRun, id: groups.Groups()[0], input: backlogInput}
+	return query.awaitCommits(ctx, func(committed, _ int) (bool, error) { return committed >= records, nil })
 }
 
 // numPullRequests returns the number of requests of one run, with its warm-up. One is sent every millisecond.

@@ -40,13 +40,11 @@ const (
 	joinWorkload   = "join"
 )
 
-const guaranteeBenchmark = "exactly-once"
-
 func streamsBenchmarks() map[string]func(*streamsRun, context.Context) error {
 	return map[string]func(*streamsRun, context.Context) error{
 		filterWorkload: (*streamsRun).measureFilter, countWorkload: (*streamsRun).measureCount,
-		joinWorkload: (*streamsRun).measureJoin, guaranteeBenchmark: (*streamsRun).measureGuarantee,
-		"memory": (*streamsRun).measureMemory, "restart": (*streamsRun).measureRestart,
+		joinWorkload: (*streamsRun).measureJoin, "memory": (*streamsRun).measureMemory,
+		"restart": (*streamsRun).measureRestart,
 	}
 }
 
@@ -73,9 +71,6 @@ func (s *suite) measureStreams(ctx context.Context) error {
 	for round := range s.options.rounds {
 		var failed error
 		for _, name := range o.selected {
-			if name == filterWorkload && slices.Contains(o.selected, guaranteeBenchmark) {
-				continue // The other benchmark includes this one.
-			}
 			s.logf("streams, round %d of %d: %s", round+1, s.options.rounds, name)
 			if err := s.runStreamsBenchmark(ctx, name, round); err != nil {
 				failed = errors.Join(failed, fmt.Errorf("%s: %w", name, err))
@@ -155,16 +150,12 @@ func (r *streamsRun) newBacklog(
 	})
 }
 
-func (r *streamsRun) newFilterBacklog(ctx context.Context) (*streamsBacklog, error) {
-	return r.newBacklog(ctx, filterWorkload, 4_000_000, 4_000_000, func(d *outputDigest, key int, value []byte) {
+func (r *streamsRun) measureFilter(ctx context.Context) error {
+	b, err := r.newBacklog(ctx, filterWorkload, 4_000_000, 4_000_000, func(d *outputDigest, key int, value []byte) {
 		if value[0] < 'n' {
 			d.add(streamsKey(key), slices.Concat(value[halfValue:], value[:halfValue]))
 		}
 	})
-}
-
-func (r *streamsRun) measureFilter(ctx context.Context) error {
-	b, err := r.newFilterBacklog(ctx)
 	if err != nil {
 		return err
 	}
@@ -200,37 +191,13 @@ func (r *streamsRun) measureJoin(ctx context.Context) error {
 }
 
 func (r *streamsRun) measureCPU(ctx context.Context, b *streamsBacklog) error {
-	return r.forEachKind(func(kind string) error {
-		_, err := r.processBacklog(ctx, b, appConfig{kind: kind})
-		return err
-	})
-}
-
-// measureGuarantee compares the throughput of the two guarantees. It uses the filter, because the cost of a store
-// would hide a part of the difference.
-func (r *streamsRun) measureGuarantee(ctx context.Context) error {
-	b, err := r.newFilterBacklog(ctx)
-	if err != nil {
-		return err
-	}
-	return r.forEachKind(func(kind string) (err error) {
-		rates := map[bool]float64{}
-		for _, atLeastOnce := range roundOrder(r.round, []bool{false, true}) {
-			rates[atLeastOnce], err = r.processBacklog(ctx, b, appConfig{kind: kind, atLeastOnce: atLeastOnce})
-			if err != nil {
-				return err
-			}
-		}
-		r.report(kind, guaranteeBenchmark, rates[false]/rates[true])
-		return nil
-	})
+	return r.forEachKind(func(kind string) error { return r.processBacklog(ctx, b, kind) })
 }
 
 // processBacklog runs a new application, verifies its output, and reports the records per CPU-second after the warm-up.
-// It returns the records per second.
-func (r *streamsRun) processBacklog(ctx context.Context, b *streamsBacklog, c appConfig) (rate float64, err error) {
-	c.workload, c.input, c.partitions = b.workload, backlogInput, streamsPartitions
-	err = r.withApp(ctx, c, func(app *streamsApp) error {
+func (r *streamsRun) processBacklog(ctx context.Context, b *streamsBacklog, kind string) error {
+	c := appConfig{kind: kind, workload: b.workload, input: backlogInput, partitions: streamsPartitions}
+	return r.withApp(ctx, c, func(app *streamsApp) error {
 		if err := errors.Join(prepareMachine(), app.start(anyCPU)); err != nil {
 			return err
 		}
@@ -242,26 +209,17 @@ func (r *streamsRun) processBacklog(ctx context.Context, b *streamsBacklog, c ap
 		if err != nil {
 			return err
 		}
-		metric, records := b.workload, float64(last.records-first.records)
-		if c.atLeastOnce {
-			metric += "-at-least-once"
-		}
-		rate = records / last.at.Sub(first.at).Seconds()
-		r.report(c.kind, metric, records/(last.cpuSeconds-first.cpuSeconds))
-		r.report(c.kind, metric+"-rate", rate)
-		r.report(c.kind, metric+"-outputs", float64(outputs))
+		r.report(c.kind, b.workload, float64(last.records-first.records)/(last.cpuSeconds-first.cpuSeconds))
 		if b.workload == countWorkload && c.kind == kafka && r.round == 0 {
 			r.results.Notes = append(r.results.Notes, groupStreams+": Java's count emitted "+strconv.Itoa(outputs)+
 				" updates for "+strconv.Itoa(b.records)+" records.")
 		}
 		return nil
 	})
-	return rate, err
 }
 
 // commitSample describes an application just after a commit.
 type commitSample struct {
-	at         time.Time
 	records    int
 	cpuSeconds float64
 }
@@ -269,13 +227,12 @@ type commitSample struct {
 // observe waits until the application has processed the backlog. It returns the last commit of the warm-up and the
 // final commit.
 func (a *streamsApp) observe(ctx context.Context, b *streamsBacklog) (first, last commitSample, err error) {
-	first.at = time.Now()
 	err = a.awaitCommits(ctx, func(records, _ int) (isDone bool, err error) {
 		if records == last.records {
 			return false, nil
 		}
 		wasWarm := last.records > b.warmup
-		last = commitSample{at: time.Now(), records: records}
+		last = commitSample{records: records}
 		last.cpuSeconds, err = cpuSeconds(a.pid())
 		if records <= b.warmup {
 			first = last

@@ -65,7 +65,6 @@ type appConfig struct {
 	kind, workload string
 	input          string
 	partitions     int32
-	atLeastOnce    bool
 	// savesMemory tunes Java for a low memory use instead of throughput.
 	savesMemory bool
 }
@@ -81,9 +80,6 @@ type streamsApp struct {
 // withApp creates an application and its output topic, calls use, and removes the application. use must start it.
 func (r *streamsRun) withApp(ctx context.Context, c appConfig, use func(*streamsApp) error) error {
 	id := r.name + "-" + c.kind
-	if c.atLeastOnce {
-		id += "-at-least-once"
-	}
 	dir, err := os.MkdirTemp(r.installation.dir, id)
 	if err != nil {
 		return err
@@ -103,7 +99,7 @@ func (r *streamsRun) withApp(ctx context.Context, c appConfig, use func(*streams
 func (a *streamsApp) goCommand(c appConfig) []string {
 	args := []string{
 		a.run.streamsAppPath(), "-workload", c.workload, "-id", a.id, "-input", c.input, "-broker", a.run.node.addr,
-		"-state-dir", filepath.Join(a.dir, "state"), "-at-least-once=" + strconv.FormatBool(c.atLeastOnce),
+		"-state-dir", filepath.Join(a.dir, "state"),
 	}
 	if dir := a.run.options.streams.profiles; dir != "" {
 		args = append(args, "-profile", filepath.Join(dir, a.id))
@@ -117,17 +113,13 @@ func (a *streamsApp) javaCommand(c appConfig) []string {
 	if c.savesMemory {
 		jvm, batchSize = []string{"-XX:+UseSerialGC", "-Xms32M", "-Xmx256M"}, 16<<10
 	}
-	guarantee := "exactly_once_v2"
-	if c.atLeastOnce {
-		guarantee = "at_least_once"
-	}
 	o := a.run.options.streams
 	return slices.Concat([]string{"java"}, jvm, []string{
 		// RocksDB unpacks its library into the temporary directory, and leaves it there if the process is killed.
 		"-Djava.io.tmpdir=" + a.dir, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
 		"-cp", a.run.installation.dir + ":" + filepath.Join(o.jars, "*"), "StreamsApp", c.workload, c.input,
 		"application.id=" + a.id, "bootstrap.servers=" + a.run.node.addr, "state.dir=" + filepath.Join(a.dir, "state"),
-		"processing.guarantee=" + guarantee, "producer.batch.size=" + strconv.Itoa(batchSize),
+		"processing.guarantee=exactly_once_v2", "producer.batch.size=" + strconv.Itoa(batchSize),
 	}, o.javaProperties)
 }
 

@@ -27,13 +27,12 @@ func main() {
 
 func run() error {
 	var (
-		workload    = flag.String("workload", "filter", "the topology: filter, count, join or totals")
-		id          = flag.String("id", "benchmark", "the application ID; the output goes to the topic ID-output")
-		input       = flag.String("input", "input", "the input `topic`; the join also reads the topic \"table\"")
-		broker      = flag.String("broker", "localhost:9092", "the `address` of a broker")
-		stateDir    = flag.String("state-dir", "state", "the state `directory`")
-		atLeastOnce = flag.Bool("at-least-once", false, "process without transactions")
-		profile     = flag.String("profile", "", "write the profiles `PREFIX`.cpu and PREFIX.heap; "+
+		workload = flag.String("workload", "filter", "the topology: filter, count or join")
+		id       = flag.String("id", "benchmark", "the application ID; the output goes to the topic ID-output")
+		input    = flag.String("input", "input", "the input `topic`; the join also reads the topic \"table\"")
+		broker   = flag.String("broker", "localhost:9092", "the `address` of a broker")
+		stateDir = flag.String("state-dir", "state", "the state `directory`")
+		profile  = flag.String("profile", "", "write the profiles `PREFIX`.cpu and PREFIX.heap; "+
 			"SIGUSR1 discards the CPU samples so far")
 	)
 	flag.Parse()
@@ -49,7 +48,7 @@ func run() error {
 	}
 	group.Go(func() error {
 		return t.Run(ctx, streams.Config{
-			Brokers: []string{*broker}, StateDir: *stateDir, AtLeastOnce: *atLeastOnce,
+			Brokers: []string{*broker}, StateDir: *stateDir,
 			CommitInterval: 100 * time.Millisecond, Threads: 1,
 		})
 	})
@@ -61,10 +60,6 @@ const half = 50
 
 func newTopology(workload, id, input string) (*streams.Topology, error) {
 	t := streams.New(id)
-	if workload == "totals" {
-		addTotals(t, input, id+"-output")
-		return t, nil
-	}
 	records, output := streams.From[string, string](t, input), id+"-output"
 	switch workload {
 	case "filter":
@@ -78,24 +73,9 @@ func newTopology(workload, id, input string) (*streams.Topology, error) {
 			return left[:half] + right[:half]
 		}).To(output)
 	default:
-		return nil, fmt.Errorf("unknown workload %q: use filter, count, join or totals", workload)
+		return nil, fmt.Errorf("unknown workload %q: use filter, count or join", workload)
 	}
 	return t, nil
-}
-
-// addTotals adds the topology of the query that the benchmark group "sql" runs. The Java application lacks it.
-func addTotals(t *streams.Topology, input, output string) {
-	type order struct {
-		Amount int64 `json:"amount"`
-	}
-	type totals struct {
-		N     int64
-		Total int64 `json:"TOTAL"`
-	}
-	orders := streams.From[string, order](t, input).Filter(func(_ string, o order) bool { return o.Amount >= 100 })
-	streams.Aggregate(orders.GroupByKey(), "totals", func(_ string, o order, sum totals) totals {
-		return totals{sum.N + 1, sum.Total + o.Amount}
-	}).To(output)
 }
 
 // writeProfiles profiles the CPU from the last SIGUSR1, or else from the start, until ctx ends. It then writes a heap
