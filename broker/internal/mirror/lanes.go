@@ -25,25 +25,27 @@ const (
 // which has its own worker and its own share of the partitions.
 //
 // The source's send buffer limits one connection to about 4 MB/s if the round trip takes 50 ms, and the standby cannot
-// change that. So a link starts with as many lanes as it needs to reach targetRate at its round-trip time. It does not
-// wait for a backlog, because a partition pauses for several round trips when it changes its lane.
+// change that. So a link starts with as many lanes as it needs to reach targetRate at its round-trip time.
 //
 // There can be too many lanes for two reasons:
 //
 //   - The bandwidth of the network is the limit. More lanes then make each response slower, and the lag is unknown
-//     once a response takes longer than silenceLimit. A worker with a slow response therefore halves the lanes.
+//     once a response takes longer than silenceLimit. The link therefore halves its lanes if responses are slow.
 //   - The source limits its connections, and closes new ones. The link then returns to a single lane, which leaves room
 //     for lookups and commands.
 //
-// A worker with a backlog and fast responses doubles the lanes again. A change discards the responses in flight. So if
-// a doubling had to be undone, the next one waits twice as long.
+// The link doubles its lanes again if it has a backlog and the responses are fast.
+//
+// Each change is costly. A partition that moves to another lane loses its pending response, and pauses for several
+// round trips. So whenever a doubling proves wrong, the link waits twice as long before it tries the next one.
 type lanes struct {
 	mu sync.Mutex
 	// count is a power of two between 1 and limit. Both are 0 before start.
 	count, limit int
 	changedAt    time.Time
 	// hold is the time after changedAt in which count must not grow, if the last change was a reduction.
-	hold     time.Duration
+	hold time.Duration
+	// hasGrown is true if the last change was a doubling.
 	hasGrown bool
 }
 
@@ -56,7 +58,7 @@ func (l *lanes) start(roundTrip time.Duration, brokers int, throttle int64) {
 	}
 	rate := targetRate
 	if throttle > 0 {
-		// A worker alternates between fetching and waiting for the throttle, so it must fetch at twice that rate.
+		// A connection is idle between two fetches, so the lanes need more capacity than the throttle.
 		rate = min(rate, 2*float64(throttle))
 	}
 	needed, allowed := rate*roundTrip.Seconds()/laneWindow, min(maxLanes, maxConnections/max(brokers, 1))
@@ -104,7 +106,8 @@ func (l *lanes) reduceLocked(count int) bool {
 	return true
 }
 
-// double is the opposite of halve, for a response that was fast and full.
+// double doubles the lanes because a large response was fast, and reports whether their number has changed. Like halve,
+// it ignores a request that was sent too soon after the previous change.
 func (l *lanes) double(sent time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

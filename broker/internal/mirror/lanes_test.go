@@ -3,6 +3,7 @@ package mirror
 import (
 	"fmt"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -12,6 +13,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/internal/base/bubble"
+	"moldau.dev/moldau/internal/base/must"
 )
 
 func TestLinkStartsWithTheLanesThatItsDistanceNeeds(t *testing.T) {
@@ -215,4 +217,68 @@ func TestOnlyWorkersWithABacklogShareTheThrottle(t *testing.T) {
 		c.copyFor(60)
 		expect(t, "end and busy workers", []any{c.statusOf("busy").End, c.east.numBehind.Load()}, []any{3, 0})
 	})
+}
+
+func TestThrottleIsReachedOverADistantLink(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		// A batch takes one second of the throttle, and its round trip takes almost as long.
+		c.define(func(m *metadata.Mirror) { m.Spec.ThrottleBytesPerSecond = 70 })
+		c.source.edit(func() { c.source.hasShortFetches = true })
+		c.addPair("t", "", strings.Repeat("a ", 100))
+		c.copyFor(2)
+		c.network.SetLatency(400 * time.Millisecond)
+		c.copyFor(2)
+		before := c.statusOf("t").End
+		time.Sleep(30 * time.Second)
+		// The first and the last batch may be in flight.
+		if batches := c.statusOf("t").End - before; batches < 29 || batches > 31 {
+			t.Errorf("copied %d batches in 30 s, want one per second", batches)
+		}
+	})
+}
+
+func TestCommandSucceedsAfterTheLinkHasClosedItsLanes(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		c.setLanes(4)
+		for i := range 8 {
+			c.addPair(fmt.Sprint("t", i), "", "a")
+		}
+		describe := func() error {
+			done := make(chan error)
+			go func() {
+				_, err := c.readTopology(t.Context(), &c.east.definition.Spec, nil)
+				done <- err
+			}()
+			c.copyFor(10)
+			return <-done
+		}
+		c.copyFor(1)
+		c.listener.limit.Store(c.listener.open.Load())
+		must.OK(t, describe())
+		c.listener.limit.Store(c.listener.open.Load())
+		if err := describe(); err == nil || !strings.Contains(err.Error(), "max.connections.per.ip") {
+			t.Errorf("without a lane to close: got %v", err)
+		}
+	})
+}
+
+func TestLinkHalvesItsLanesWhileSlowResponsesArrive(t *testing.T) {
+	for name, test := range map[string]struct {
+		isReceiving bool
+		want        int
+	}{"a slow network": {true, 1}, "a source that hangs": {false, 4}} {
+		withCluster(t, func(t *testing.T, c *cluster) {
+			c.setLanes(4)
+			for i := range 8 {
+				c.addPair(fmt.Sprint("t", i), "", "a")
+			}
+			c.copyFor(1)
+			c.source.mute(kmsg.Fetch, kmsg.Metadata, kmsg.ListOffsets, kmsg.OffsetForLeaderEpoch, kmsg.ApiVersions)
+			for began := time.Now(); time.Since(began) < 20*time.Second; c.copyFor(0) {
+				time.Sleep(linkInterval)
+				c.east.source.hasReceived.Store(test.isReceiving)
+			}
+			expect(t, name, c.east.lanes.count, test.want)
+		})
+	}
 }

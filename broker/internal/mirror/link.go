@@ -103,6 +103,9 @@ func (m *mirror) updatePartitions() (copied []ledPartition) {
 
 // assign checks the source's leaders, and distributes the partitions among the workers.
 func (l *link) assign(ctx context.Context, led []ledPartition) {
+	if l.isCongested() {
+		l.lanes.halve(time.Now())
+	}
 	var unsettled, asked []ledPartition
 	var probes []*probe
 	for _, p := range led {
@@ -144,6 +147,18 @@ func (l *link) assign(ctx context.Context, led []ledPartition) {
 	}
 	l.tasks = tasks
 	l.numWorkers.Store(int64(len(tasks)))
+}
+
+// isCongested reports whether most workers are silent although bytes have arrived since the last call. Their responses
+// then share a slow network, and could need minutes to complete.
+func (l *link) isCongested() bool {
+	silent := 0
+	for _, w := range l.workers {
+		if w.isSilent() {
+			silent++
+		}
+	}
+	return l.source.hasReceived.Swap(false) && 2*silent > len(l.workers)
 }
 
 // maintain follows the source's log start offset, and reports whether the link is copying the partition from a leader
@@ -233,13 +248,16 @@ func (l *link) workerFor(ctx context.Context, tp kafka.TopicPartition, r route) 
 	return w
 }
 
-// onRefusal must be called if the source has closed a new connection without a response.
-func (l *link) onRefusal() {
-	if l.lanes.collapse() {
-		l.logger.Warn("The mirror now fetches over one connection to each broker, because its source closes new ones",
-			"hint", "if the mirror falls behind, raise the source's limits, such as max.connections.per.ip")
-		l.wake.Notify()
+// onRefusal must be called if the source has closed a new connection without a response. It reports whether the link
+// will close some of its own connections.
+func (l *link) onRefusal() bool {
+	if !l.lanes.collapse() {
+		return false
 	}
+	l.logger.Warn("The mirror now fetches over one connection to each broker, because its source closes new ones",
+		"hint", "if the mirror falls behind, raise the source's limits, such as max.connections.per.ip")
+	l.wake.Notify()
+	return true
 }
 
 func (p *partition) currentTask() *task {

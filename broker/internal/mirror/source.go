@@ -19,6 +19,7 @@ import (
 
 	"moldau.dev/moldau/broker/internal/metadata"
 	"moldau.dev/moldau/broker/internal/network/peer"
+	"moldau.dev/moldau/internal/base/pause"
 	"moldau.dev/moldau/internal/client"
 	"moldau.dev/moldau/internal/client/properties"
 	"moldau.dev/moldau/internal/kafka"
@@ -49,6 +50,9 @@ type source struct {
 	lookups *peer.Client
 	// addresses maps the ID of each broker to its address. describe sets it.
 	addresses atomic.Pointer[map[kafka.NodeID]string]
+	// hasReceived is set whenever bytes arrive. hasMadeRoom is set if a refused connection has made the mirror's link
+	// close some of its own.
+	hasReceived, hasMadeRoom atomic.Bool
 
 	mu sync.Mutex
 	// fastestDial is the least time in which a TCP connection was opened, or 0 before the first one.
@@ -61,7 +65,14 @@ func (s *Service) openSource(spec *mirrortag.Spec) (*source, error) {
 		return nil, err
 	}
 	src := new(source)
-	observed := src.observe(s.opts.Dial, func() { s.onRefusal(spec.Name) })
+	observed := src.observe(s.opts.Dial, func() {
+		// The link must know of a refusal even if a command has opened the connection.
+		if m := s.mirror(spec.Name); m != nil {
+			if l := m.link.Load(); l != nil && l.onRefusal() {
+				src.hasMadeRoom.Store(true)
+			}
+		}
+	})
 	dial, id := security.DialerOver(observed, sourceTimeout), "moldau-mirror-"+spec.Name
 	src.client, err = kgo.NewClient(append(security.LoginOptions(), kgo.Dialer(dial), kgo.ClientID(id),
 		kgo.SeedBrokers(properties.Seeds(spec.Source["bootstrap.servers"])...), kgo.DisableClientMetrics(),
@@ -84,15 +95,6 @@ func (s *Service) openSource(spec *mirrortag.Spec) (*source, error) {
 	return src, nil
 }
 
-// onRefusal tells the link of a mirror that the source has refused a connection, even if a command had opened it.
-func (s *Service) onRefusal(name string) {
-	if m := s.mirror(name); m != nil {
-		if l := m.link.Load(); l != nil {
-			l.onRefusal()
-		}
-	}
-}
-
 // observe returns a dialer that updates fastestDial, and whose connections call onRefusal.
 func (s *source) observe(dial client.Dial, onRefusal func()) client.Dial {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -105,7 +107,7 @@ func (s *source) observe(dial client.Dial, onRefusal func()) client.Dial {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.fastestDial = min(cmp.Or(s.fastestDial, took), took)
-		return &observedConn{Conn: conn, onRefusal: onRefusal}, nil
+		return &observedConn{Conn: conn, source: s, onRefusal: onRefusal}, nil
 	}
 }
 
@@ -113,17 +115,32 @@ func (s *source) observe(dial client.Dial, onRefusal func()) client.Dial {
 // max.connections.per.ip.
 type observedConn struct {
 	net.Conn
+	source    *source
 	onRefusal func()
 	hasRead   atomic.Bool
 }
 
 func (c *observedConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	isClosed := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
-	if !c.hasRead.Swap(true) && n == 0 && isClosed {
+	if !c.hasRead.Swap(true) && n == 0 && isClosedByPeer(err) {
+		c.onRefusal()
+	}
+	if n > 0 {
+		c.source.hasReceived.Store(true)
+	}
+	return n, err
+}
+
+func (c *observedConn) Write(p []byte) (int, error) {
+	n, err := c.Conn.Write(p)
+	if isClosedByPeer(err) && !c.hasRead.Load() {
 		c.onRefusal()
 	}
 	return n, err
+}
+
+func isClosedByPeer(err error) bool {
+	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
 // roundTrip estimates the round-trip time to the source. Unlike a request, a dial does not depend on the source's load.
@@ -178,7 +195,13 @@ func (s *source) describe(ctx context.Context, topics []string) (*topology, erro
 		req.Topics[i].Topic = &topics[i]
 	}
 	resp, err := req.RequestWith(ctx, s.client)
-	if err != nil {
+	if err != nil && s.hasMadeRoom.Swap(false) && pause.For(ctx, 2*linkInterval) == nil {
+		resp, err = req.RequestWith(ctx, s.client)
+	}
+	if isClosedByPeer(err) {
+		return nil, errors.New("cannot reach the source, which has closed the connection and may have reached " +
+			"max.connections.per.ip")
+	} else if err != nil {
 		return nil, fmt.Errorf("cannot reach the source: %w", err)
 	}
 	if len(resp.Brokers) > maxSourceBrokers {

@@ -115,12 +115,13 @@ func (w *worker) run(ctx context.Context) {
 		}
 		wait := min(w.compareDue(ctx), w.resumePaused(ctx))
 		if tasks != nil {
-			w.throttle(ctx, 0) // A partition must not escape the throttle by changing its worker.
+			w.throttle(ctx, 0, 0) // A partition must not escape the throttle by changing its worker.
 		}
-		if next, ok := w.core.Next(time.Now()); !ok {
+		now := time.Now()
+		if next, ok := w.core.Next(now); !ok {
 			w.wake.Wait(ctx, wait)
 		} else if size := w.fetch(ctx, &next, min(wait, fetchWait)); size > 0 {
-			w.throttle(ctx, size)
+			w.throttle(ctx, size, time.Since(now))
 		}
 	}
 }
@@ -309,13 +310,14 @@ func (w *worker) adapt(size int, sent time.Time, elapsed time.Duration) {
 	}
 }
 
-// throttle waits until the mirror's throttle covers the bytes that the worker has fetched. One batch can take many
-// seconds, so it looks up the source's ends meanwhile. The lag would otherwise be too low.
-func (w *worker) throttle(ctx context.Context, size int) {
+// throttle waits until the mirror's throttle covers the bytes that the worker has fetched. The time that the fetch took
+// counts towards that wait. One batch can take many seconds, so it looks up the source's ends meanwhile. The lag would
+// otherwise be too low.
+func (w *worker) throttle(ctx context.Context, size int, took time.Duration) {
 	rate := float64(w.link.definition.Spec.ThrottleBytesPerSecond)
 	for isWaiting := rate > 0; isWaiting; size = 0 {
 		step, cancel := context.WithTimeout(ctx, linkInterval)
-		w.link.limiter.Wait(step, size, func() float64 { return rate })
+		w.link.limiter.WithLead(took).Wait(step, size, func() float64 { return rate })
 		isWaiting = step.Err() != nil && ctx.Err() == nil
 		cancel()
 		if isWaiting {

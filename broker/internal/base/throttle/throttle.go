@@ -18,6 +18,7 @@ import (
 // bucket is full again.
 type Throttle struct {
 	limiter *rate.Limiter
+	lead    time.Duration
 }
 
 const (
@@ -33,6 +34,11 @@ func New() Throttle {
 	return Throttle{limiter: rate.NewLimiter(rate.Inf, bucketSize)}
 }
 
+// WithLead returns a Throttle that shares its total with t, but whose waits end earlier by lead. The average rate stays
+// the same. It lets a caller with slow I/O, such as a request to a distant server, do that I/O while the rest of its
+// wait passes.
+func (t Throttle) WithLead(lead time.Duration) Throttle { return Throttle{t.limiter, lead} }
+
 // Wait accounts for size bytes of I/O and blocks until the total is within the rate, or until ctx is done.
 func (t Throttle) Wait(ctx context.Context, size int, bytesPerSecond func() float64) {
 	delay := t.reserve(size, bytesPerSecond())
@@ -42,7 +48,7 @@ func (t Throttle) Wait(ctx context.Context, size int, bytesPerSecond func() floa
 }
 
 // reserve sets the rate of the token bucket and takes size bytes from it. It returns the time until the bucket is full
-// again, capped at Step. A rate that is below 1 or NaN counts as 1 byte per second.
+// again, less the lead and capped at Step. A rate that is below 1 or NaN counts as 1 byte per second.
 func (t Throttle) reserve(size int, bytesPerSecond float64) time.Duration {
 	limit := rate.Limit(1)
 	if bytesPerSecond > 1 {
@@ -51,6 +57,6 @@ func (t Throttle) reserve(size int, bytesPerSecond float64) time.Duration {
 	now := time.Now()
 	t.limiter.SetLimitAt(now, limit)
 	t.limiter.ReserveN(now, min(size, bucketSize))
-	seconds := (bucketSize - t.limiter.TokensAt(now)) / float64(limit)
+	seconds := (bucketSize-t.limiter.TokensAt(now))/float64(limit) - t.lead.Seconds()
 	return time.Duration(min(seconds, Step.Seconds()) * float64(time.Second))
 }
