@@ -411,6 +411,24 @@ func TestProductionLeavesTheGroupsOfApplicationsAlone(t *testing.T) {
 	}
 }
 
+func TestInterruptedProductionAbortsItsTransaction(t *testing.T) {
+	t.Parallel()
+	b, c := openLoadgen(t)
+	ctx, interrupt := context.WithCancel(t.Context())
+	o := smallProduction()
+	o.Transaction = time.Minute
+	o.Window = loadgen.Window{Duration: time.Minute, Progress: func(p loadgen.Progress) {
+		if p.Bytes > 0 {
+			interrupt()
+		}
+	}}
+	must.Get(c.Production(ctx, o))(t)
+	all := must.Get(kadm.NewClient(b.Client()).ListTransactions(t.Context(), nil, nil))(t).Sorted()
+	if len(all) != 1 || !strings.HasSuffix(all[0].State, "Abort") {
+		t.Errorf("got the transactions %+v", all)
+	}
+}
+
 func TestProductionFailsAtOnceWithoutPermissions(t *testing.T) {
 	t.Parallel()
 	for api, test := range map[string]struct {

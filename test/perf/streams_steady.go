@@ -129,6 +129,14 @@ func (a *streamsApp) runUnderLoad(
 	if _, err := a.run.node.admin.CreateTopic(ctx, partitions, 1, nil, a.input); err != nil {
 		return err
 	}
+	// An application refuses to start with a prepared changelog unless it has committed offsets.
+	start := kadm.Offsets{}
+	for partition := range partitions {
+		start.AddOffset(a.input, partition, 0, -1)
+	}
+	if err := a.run.node.admin.CommitAllOffsets(ctx, a.id, start); err != nil {
+		return err
+	}
 	if err := a.start(anyCPU); err != nil {
 		return err
 	}

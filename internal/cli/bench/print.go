@@ -59,6 +59,9 @@ func warnings(r *loadgen.Result) (all []string) {
 	if r.Ended == loadgen.EndedByLimit {
 		add("The run stopped early at the byte limit: see --max-bytes.")
 	}
+	if r.Ended == loadgen.EndedByInterrupt {
+		add("The run was interrupted. The results omit the records that were still pending, which may be the slowest.")
+	}
 	const lateSeconds = 0.5
 	if r.BehindSeconds > lateSeconds {
 		cause := "cluster"

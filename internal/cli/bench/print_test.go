@@ -59,6 +59,7 @@ func TestBenchmarkOutputWarnsAboutUnreliableResults(t *testing.T) {
 			r.BehindSeconds = 5
 			r.Load.Late = &loadgen.Latency{Max: 4900}
 		}, "load generator's machine could not"},
+		{"Ctrl-C", func(r *loadgen.Result) { r.Ended = loadgen.EndedByInterrupt }, "interrupted"},
 		{"no measurement", func(r *loadgen.Result) { r.Latency = nil }, "Nothing was measured"},
 		{"an exited broker", func(r *loadgen.Result) { r.IsUsageUnknown = true }, "CPU time is unknown"},
 		{"load", func(r *loadgen.Result) { r.Load.CPUSeconds = 19 }, "all its CPUs"},
