@@ -57,8 +57,6 @@ type herder struct {
 	tasks    map[api.TaskID]*localTask
 	// released holds the tasks that have left this worker, until the status topic says so.
 	released map[api.TaskID]bool
-	// newTopics holds the active topics that the status topic lacks, with a task that uses each of them.
-	newTopics map[activeTopic]int
 	// unsavedIncidents holds the incidents of each task for which the status topic is out of date.
 	unsavedIncidents map[api.TaskID]incidents
 	// hasStarted is true once the worker has read its topics and received an assignment.
@@ -75,7 +73,7 @@ func newHerder(w *Worker) *herder {
 		writing: semaphore.NewWeighted(1), asking: semaphore.NewWeighted(1),
 		changed: make(chan struct{}), configs: newConfigState(w.opts.Catalog), statuses: newStatusState(),
 		member: membership{generation: noGeneration},
-		tasks:  map[api.TaskID]*localTask{}, released: map[api.TaskID]bool{}, newTopics: map[activeTopic]int{},
+		tasks:  map[api.TaskID]*localTask{}, released: map[api.TaskID]bool{},
 
 		unsavedIncidents: map[api.TaskID]incidents{},
 	}

@@ -68,6 +68,8 @@ type statusState struct {
 	// tasks holds the statuses by connector and number. It has no empty inner map.
 	tasks  map[string]map[int]statusValue
 	topics map[activeTopic]bool
+	// newTopics holds the active topics of local tasks that the status topic lacks, with a task that uses each of them.
+	newTopics map[activeTopic]int
 	// incidents has no empty value.
 	incidents map[api.TaskID]incidents
 	// reportRequest is the offset after the latest request for reports.
@@ -77,6 +79,7 @@ type statusState struct {
 func newStatusState() *statusState {
 	return &statusState{
 		connectors: map[string]statusValue{}, tasks: map[string]map[int]statusValue{}, topics: map[activeTopic]bool{},
+		newTopics: map[activeTopic]int{},
 		incidents: map[api.TaskID]incidents{},
 	}
 }
@@ -134,6 +137,7 @@ func (s *statusState) applyTopic(names string, data []byte) error {
 		delete(s.topics, activeTopic{connector, topic})
 	default:
 		s.topics[activeTopic{connector, topic}] = true
+		delete(s.newTopics, activeTopic{connector, topic}) // It must not be published again after a reset.
 	}
 	return nil
 }
@@ -163,7 +167,7 @@ func (s *statusState) topicsOf(connector string) []string {
 func (h *herder) trackTopics(id api.TaskID, topics []string) (isAnyNew bool) {
 	for _, name := range topics {
 		if t := (activeTopic{id.Connector, name}); h.settings.tracksTopics && !h.statuses.topics[t] {
-			h.newTopics[t], isAnyNew = id.Task, true
+			h.statuses.newTopics[t], isAnyNew = id.Task, true
 		}
 	}
 	return isAnyNew
@@ -257,9 +261,9 @@ func storable(p api.Progress) api.Progress {
 }
 
 func (h *herder) topicStatuses() (records []*kgo.Record) {
-	for t, index := range h.newTopics {
-		if h.statuses.topics[t] || h.configs.connectors[t.connector] == nil {
-			delete(h.newTopics, t)
+	for t, index := range h.statuses.newTopics {
+		if h.configs.connectors[t.connector] == nil {
+			delete(h.statuses.newTopics, t)
 			continue
 		}
 		var value topicValue

@@ -219,6 +219,23 @@ func TestActiveTopics(t *testing.T) {
 	})
 }
 
+func TestActiveTopicStaysResetIfTheResetFollowsItsPublication(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		a := c.start("a")
+		a.put("c", source())
+		h := a.herder.Load()
+		h.locked(func() {
+			h.trackTopics(api.TaskID{Connector: "c"}, []string{"once"})
+			key := activeTopic{"c", "once"}.key()
+			must.OK(t, h.applyStatus(newRecord(key, topicValue{})))
+			must.OK(t, h.applyStatus(newRecord(key, nil)))
+			if slices.ContainsFunc(h.topicStatuses(), func(r *kgo.Record) bool { return string(r.Key) == key }) {
+				t.Error("the topic is published again")
+			}
+		})
+	})
+}
+
 func TestOffsetsChangeOnlyAfterAllTasksHaveStopped(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		a, b := c.start("a"), c.start("b")
