@@ -5,10 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"runtime"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -213,6 +215,10 @@ func (s *session) run(
 func (s *session) explain(err error) error {
 	if errors.Is(err, loadgen.ErrUnknownFreeSpace) {
 		return cmdline.WithHint(err, "set --max-bytes, or give the user the permission Describe on the cluster")
+	}
+	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
+		return cmdline.WithHint(fmt.Errorf("a broker has closed its connection during the benchmark: %w", err),
+			"check whether the broker has stopped; only the benchmark production continues after that")
 	}
 	return s.connection.Explain(err)
 }

@@ -1,9 +1,11 @@
 package bench
 
 import (
+	"io"
 	"strings"
 	"testing"
 
+	"moldau.dev/moldau/internal/cli/cmdline"
 	"moldau.dev/moldau/internal/client/loadgen"
 )
 
@@ -84,5 +86,11 @@ func TestMissingRecordsFailTheBenchmark(t *testing.T) {
 	err := checkDelivery(&loadgen.Result{}, &loadgen.Result{Missing: 7})
 	if err == nil || !strings.Contains(err.Error(), "7 acknowledged records") {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestLostBrokerIsNotBlamedOnTLS(t *testing.T) {
+	if hint, _ := cmdline.Hint(new(session).explain(io.EOF)); !strings.Contains(hint, "has stopped") {
+		t.Errorf("got the hint %q", hint)
 	}
 }
