@@ -65,7 +65,7 @@ var scaleCosts = []scaleCost{
 	{"health", "moldau cluster health", "s"},
 	{"doctor", "moldau doctor", "s"},
 	{"console", "Load the console's overview", "s"},
-	{"rack-write", "Rack killed: write to 100 partitions", "s"},
+	{"rack-write", "Rack killed: 100 partitions are writable", "s"},
 	{"rack", "Rack killed and restarted: healthy", "s"},
 	{"outage", "All nodes killed and restarted: healthy", "s"},
 }

@@ -138,7 +138,7 @@ func (o outcome) formatTarget() string {
 // formatResults formats the outcomes as a Markdown table that shows a target only if it is not met.
 func formatResults(all []outcome, rival string) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "| Benchmark | Unit | Moldau | %s | Difference | Missed target |\n", rival)
+	fmt.Fprintf(&b, "| Benchmark | Unit | Moldau | %s | Difference | Wanted |\n", rival)
 	b.WriteString("|---|---|--:|--:|---|---|\n")
 	for _, o := range all {
 		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s | %s |\n", o.row.title, o.row.unit,

@@ -430,7 +430,8 @@ func (f *FetchResult) status() partitionStatus {
 // followersNeedHighWatermark reports whether the followers must learn of a new high watermark at once.
 //
 // The producers of a diskless partition wait for it at a follower. And if the ISR is minimal, the next leader cannot
-// advance the high watermark. Acknowledged records would then be invisible until another replica has returned.
+// advance the high watermark. The records of the last MaxWait would then be invisible until another replica has
+// returned. That can still happen to the last few records, or if several replicas stop at once.
 func (r *Replica) followersNeedHighWatermark() bool {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
