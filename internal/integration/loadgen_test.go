@@ -411,6 +411,18 @@ func TestProductionLeavesTheGroupsOfApplicationsAlone(t *testing.T) {
 	}
 }
 
+func TestProductionCountsTheBytesAndTransactionsOfLateRecords(t *testing.T) {
+	t.Parallel()
+	b, c := openLoadgen(t)
+	b.Inject(moldautest.Fault{Delay: time.Second}, "Produce")
+	o := smallProduction()
+	o.Transaction = time.Minute
+	o.Window = loadgen.Window{Duration: 500 * time.Millisecond}
+	if r := must.Get(c.Production(t.Context(), o))(t); r.CompressedBytes == 0 || r.Transactions != 1 {
+		t.Errorf("got %+v", r)
+	}
+}
+
 func TestInterruptedProductionAbortsItsTransaction(t *testing.T) {
 	t.Parallel()
 	b, c := openLoadgen(t)

@@ -234,7 +234,7 @@ func (p *production) OnBrokerWrite(kgo.BrokerMetadata, int16, int, time.Duration
 
 // OnProduceBatchWritten implements kgo.HookProduceBatchWritten.
 func (p *production) OnProduceBatchWritten(_ kgo.BrokerMetadata, _ string, _ int32, m kgo.ProduceBatchMetrics) {
-	if p.run.phase.Load() == measuring {
+	if p.run.phase.Load() != warming { // Records count even if they are acknowledged after the end.
 		p.compressedBytes.Add(int64(m.CompressedBytes))
 	}
 }
@@ -350,8 +350,8 @@ func (l *libraryProducer) transact(ctx context.Context) error {
 	if err := client.CommitTransaction(ctx, l.client); err != nil {
 		return fmt.Errorf("commit a transaction: %w", err)
 	}
-	if l.run.phase.Load() == measuring {
-		l.run.meter.shard(l.index).count(counts{transactions: 1})
+	if l.run.phase.Load() != warming {
+		l.run.count(l.run.meter.shard(l.index), counts{transactions: 1})
 	}
 	return nil
 }
