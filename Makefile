@@ -237,12 +237,13 @@ dist: ## write the release files for PLATFORMS to dist/; FORMATS selects from ar
 	bin/dist -platforms '$(PLATFORMS)' -formats '$(FORMATS)' -- -ldflags '$(LINKFLAGS)' -pgo $(PGO)
 
 # Only releases use profile-guided optimization, because each new profile makes Go compile every package again.
+# pprof gets the binary as an argument, so that the profile names it by a relative path.
 PGO := tools/dist/release.pgo
 
 pgo: ## record the CPU profile of the production load, with which 'make dist' optimizes the binary (Linux; 4 minutes)
 	rm -rf bin/pgo
 	$(MAKE) bench BENCH='-skip-kafka -results bin/pgo -profiles bin/pgo production'
-	$(GO) tool pprof -symbolize=none -proto bin/pgo/*.pprof >$(PGO)
+	$(GO) tool pprof -symbolize=none -proto bin/moldau bin/pgo/*.pprof >$(PGO)
 
 dist-test: ## install the packages under systemd, and run the image and compose.yaml (root on Debian; see CONTRIBUTING.md)
 	cd tools && $(GO) test ./dist
