@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -42,6 +43,16 @@ func CommitTransaction(ctx context.Context, producer *kgo.Client) error {
 		return err
 	}
 	return producer.EndTransaction(ctx, kgo.TryCommit) //nolint:forbidigo // This is the safe wrapper.
+}
+
+// AbortTransaction discards the producer's buffered records, and tries to abort its open transaction. It does so even
+// if ctx has ended, for at most timeout. If it fails, the coordinator aborts the transaction when that times out.
+func AbortTransaction(ctx context.Context, producer *kgo.Client, timeout time.Duration) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
+	defer cancel()
+	if producer.AbortBufferedRecords(ctx) == nil {
+		_ = producer.EndTransaction(ctx, kgo.TryAbort)
+	}
 }
 
 // IsFencingError reports whether another producer with the same transactional ID has made an operation fail.

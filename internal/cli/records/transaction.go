@@ -43,12 +43,7 @@ func (c *produceCommand) endTransaction(ctx context.Context, producer *kgo.Clien
 	// writes to standard input, which looks like a normal EOF.
 	failure = cmp.Or(failure, ctx.Err())
 	if failure != nil {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
-		defer cancel()
-		if producer.AbortBufferedRecords(ctx) == nil {
-			// If the abort fails, the coordinator aborts the transaction when it times out.
-			_ = producer.EndTransaction(ctx, kgo.TryAbort)
-		}
+		client.AbortTransaction(ctx, producer, abortTimeout)
 		c.env.Notef("nothing is committed")
 		return failure
 	}

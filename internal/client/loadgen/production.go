@@ -344,7 +344,7 @@ func (l *libraryProducer) transact(ctx context.Context) error {
 		return err
 	}
 	if err := l.sendUntil(ctx, max(l.due(), l.run.now())+l.options.Transaction); err != nil {
-		l.abort(ctx)
+		client.AbortTransaction(ctx, l.client, time.Second)
 		return err
 	}
 	if err := client.CommitTransaction(ctx, l.client); err != nil {
@@ -354,15 +354,6 @@ func (l *libraryProducer) transact(ctx context.Context) error {
 		l.run.count(l.run.meter.shard(l.index), counts{transactions: 1})
 	}
 	return nil
-}
-
-// abort tries briefly to abort the open transaction, which otherwise stays open until its timeout.
-func (l *libraryProducer) abort(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
-	defer cancel()
-	if l.client.AbortBufferedRecords(ctx) == nil {
-		_ = l.client.EndTransaction(ctx, kgo.TryAbort)
-	}
 }
 
 // sendUntil sends the records that are due before end, unless the run stops earlier, and waits for their responses.

@@ -368,10 +368,6 @@ func (r *round) flush(ctx context.Context) error {
 // abort tries to end a failed transaction, so that consumers need not wait for the next task or for its timeout.
 func (r *round) abort(ctx context.Context) {
 	if r.source.spec.Worker.IsExactlyOnce {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
-		defer cancel()
-		if r.source.producer.client.AbortBufferedRecords(ctx) == nil {
-			_ = r.source.producer.client.EndTransaction(ctx, kgo.TryAbort)
-		}
+		client.AbortTransaction(ctx, r.source.producer.client, time.Second)
 	}
 }

@@ -352,10 +352,8 @@ func (p *producer) close(ctx context.Context) {
 	if p.client == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
-	defer cancel()
-	if p.hasRecords && p.transactionalID != "" && p.client.AbortBufferedRecords(ctx) == nil {
-		_ = p.client.EndTransaction(ctx, kgo.TryAbort)
+	if p.hasRecords && p.transactionalID != "" {
+		client.AbortTransaction(ctx, p.client, abortTimeout)
 	}
 	p.client.Close()
 }
