@@ -66,11 +66,8 @@ func (s *Service) openSource(spec *mirrortag.Spec) (*source, error) {
 	}
 	src := new(source)
 	observed := src.observe(s.opts.Dial, func() {
-		// The link must know of a refusal even if a command has opened the connection.
-		if m := s.mirror(spec.Name); m != nil {
-			if l := m.link.Load(); l != nil && l.onRefusal() {
-				src.hasMadeRoom.Store(true)
-			}
+		if s.onRefusal(spec.Name) {
+			src.hasMadeRoom.Store(true)
 		}
 	})
 	dial, id := security.DialerOver(observed, sourceTimeout), "moldau-mirror-"+spec.Name
@@ -93,6 +90,16 @@ func (s *Service) openSource(spec *mirrortag.Spec) (*source, error) {
 	options.RequestTimeout = sourceTimeout
 	src.lookups = peer.New(options)
 	return src, nil
+}
+
+// onRefusal calls link.onRefusal for a mirror, even if a command had opened the connection, and returns its result.
+func (s *Service) onRefusal(name string) bool {
+	m := s.mirror(name)
+	if m == nil {
+		return false
+	}
+	l := m.link.Load()
+	return l != nil && l.onRefusal()
 }
 
 // observe returns a dialer that updates fastestDial, and whose connections call onRefusal.
